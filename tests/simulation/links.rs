@@ -6,11 +6,14 @@
 mod bad_source;
 mod checks;
 mod client;
+mod failover;
 mod faults;
 mod mirroring;
 mod operator;
 mod producer;
 mod promotion;
+mod reversal;
+mod strikes;
 mod world;
 
 use std::time::Duration;
@@ -90,6 +93,7 @@ seeded! {
     a_promotion_survives_crashes: 2, promotion::with_crashes;
     a_canceled_promotion_can_be_repeated: 2, promotion::canceled;
     a_bad_source_never_changes_mirrored_records: 3, bad_source::loses_its_tail;
+    a_failover_and_the_way_back_survive_crashes: 3, failover::and_back;
 }
 
 macro_rules! planted {
@@ -110,4 +114,7 @@ planted! {
     an_ignored_seal_is_caught: LinkSealIgnored, "mirrored-after-seal", promotion::canceled;
     an_unchecked_divergence_is_caught:
         LinkDivergenceUnchecked, "divergence-unreported", bad_source::loses_its_tail;
+    an_omitted_gap_is_caught: LinkGapOmitted, "failover-skip", failover::and_back;
+    ignored_unmirrored_records_are_caught:
+        LinkUnmirroredIgnored, "unmirrored-unreported", failover::and_back;
 }

@@ -15,11 +15,20 @@ impl World {
         let mut model = self.model();
         for (&offset, (entry, _)) in log {
             let at = (partition, offset);
+            // The last offset of a gap has a marker.
+            let gap = model
+                .gaps
+                .get(&partition)
+                .filter(|it| it.contains(&position));
+            position = gap.map_or(position, |it| it.end - 1);
             assert!(
                 offset <= position.max(model.trimmed(partition)),
                 "poll-skip: from {position} to {at:?}"
             );
-            match entry.value.map(|it| model.is_committed[it]) {
+            match entry
+                .value
+                .map(|it| model.is_committed[it] && !model.force_aborted.contains(&it))
+            {
                 Some(true) => assert!(entry.is_visible, "committed-hidden: at {at:?}"),
                 Some(false) => assert!(!entry.is_visible, "aborted-read: at {at:?}"),
                 None => {}
@@ -142,7 +151,7 @@ impl World {
 }
 
 /// Returns the group's offsets, and checks that a consumer can start at them.
-async fn resume_group(client: &mut Client) -> Vec<(i32, i64)> {
+pub async fn resume_group(client: &mut Client) -> Vec<(i32, i64)> {
     let mut offsets = Vec::new();
     for (partition, (offset, epoch)) in client.committed().await {
         let end = client.end(partition).await;

@@ -31,7 +31,9 @@ const GROUP: &str = "readers";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The batch's CRC, which covers its timestamps and its producer.
-    crc: u32,
+    pub crc: u32,
+    /// The producer id, if it belongs to a transaction.
+    pub transaction: Option<i64>,
     pub value: Option<usize>,
     pub is_visible: bool,
 }
@@ -74,6 +76,7 @@ impl Client {
             let value = value.map(|it| String::from_utf8_lossy(&it).parse().expect("phantom"));
             let entry = Entry {
                 crc: header.crc,
+                transaction: header.is_transactional().then_some(header.producer_id),
                 value,
                 is_visible: is_visible || !header.is_transactional(),
             };
@@ -84,7 +87,12 @@ impl Client {
 
     /// Reads a whole partition, whose transactions must end.
     pub async fn read(&mut self, partition: i32) -> Log {
-        let (mut rest, mut log) = (self.offsets(partition).await, Log::new());
+        let offsets = self.offsets(partition).await;
+        self.read_range(partition, offsets).await
+    }
+
+    pub async fn read_range(&mut self, partition: i32, mut rest: Range<i64>) -> Log {
+        let mut log = Log::new();
         while !rest.is_empty() {
             log.extend(
                 self.fetch(partition, rest.start)

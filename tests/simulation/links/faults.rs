@@ -101,7 +101,10 @@ impl World {
                 .is_some_and(|it| it.controller.leads())
         };
         wait_for("the controller has a leader", || {
-            TARGET.into_iter().find(leads).ok_or_else(String::new)
+            self.target_brokers
+                .clone()
+                .find(leads)
+                .ok_or_else(String::new)
         })
         .await
     }
@@ -119,25 +122,28 @@ impl World {
         }
     }
 
+    /// Returns whether any broker of the target sees the topic in one of these phases.
+    pub fn has_phase(&self, phases: &[MirrorPhase]) -> bool {
+        self.target_brokers
+            .clone()
+            .filter_map(|it| self.fleet.running(it))
+            .any(|broker| {
+                let topic = broker.controller.topic_id(TOPIC);
+                let phase = broker
+                    .controller
+                    .read(|it| Some(it.links().mirror(topic?)?.phase()));
+                phase.is_some_and(|it| phases.contains(&it))
+            })
+    }
+
     /// Waits until the first promotion has reached a point.
     pub async fn reach(&self, point: Point) {
-        let is_in = |phases: &[MirrorPhase]| {
-            TARGET
-                .filter_map(|it| self.fleet.running(it))
-                .any(|broker| {
-                    let topic = broker.controller.topic_id(TOPIC);
-                    let phase = broker
-                        .controller
-                        .read(|it| Some(it.links().mirror(topic?)?.phase()));
-                    phase.is_some_and(|it| phases.contains(&it))
-                })
-        };
         let is_sealed = |it: &Arc<Replica>| it.mirror_state().sealed.is_some();
         while !match point {
-            Point::Requested => is_in(&[MirrorPhase::Sealing]),
+            Point::Requested => self.has_phase(&[MirrorPhase::Sealing]),
             Point::FirstSeal => self.replicas(TARGET).iter().any(is_sealed),
             Point::AllSeals => self.replicas(TARGET).iter().all(is_sealed),
-            Point::Decided => is_in(&[MirrorPhase::Promoting, MirrorPhase::Promoted]),
+            Point::Decided => self.has_phase(&[MirrorPhase::Promoting, MirrorPhase::Promoted]),
             Point::FirstWritable => self.replicas(TARGET).iter().any(|it| !it.is_mirror()),
         } {
             tokio::time::sleep(TICK).await;

@@ -63,7 +63,12 @@ pub async fn with_faults(world: &World) {
     world.check_promoted().await;
 }
 
-async fn repeat(world: &World, is_over: &Cell<bool>, pause_ms: u64, mut act: impl AsyncFnMut()) {
+pub async fn repeat(
+    world: &World,
+    is_over: &Cell<bool>,
+    pause_ms: u64,
+    mut act: impl AsyncFnMut(),
+) {
     while !is_over.get() {
         act().await;
         world.sleep(0..pause_ms).await;

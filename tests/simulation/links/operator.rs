@@ -49,6 +49,29 @@ impl World {
             .is_some_and(|it| it.progress.state == state)
     }
 
+    /// Waits until the mirror is in one of these states, and returns that status.
+    pub async fn wait_for(&self, violation: &str, states: &[MirrorState]) -> MirrorStatus {
+        let mut found = None;
+        self.until(violation, async || {
+            found = self
+                .mirror()
+                .await
+                .filter(|it| states.contains(&it.progress.state));
+            found.is_some()
+        })
+        .await;
+        found.expect("the wait has ended")
+    }
+
+    /// Repeats a request until the target accepts it.
+    pub async fn request(&self, violation: &str, action: Action) {
+        self.until(violation, async || {
+            let outcome = change(&self.target, action.clone(), false).await;
+            outcome.is_some_and(|it| it.blockers.is_empty())
+        })
+        .await;
+    }
+
     /// Creates a link for all topics, and waits until it mirrors.
     pub async fn create_link(&self) {
         let settings = Settings {

@@ -25,6 +25,8 @@ pub struct Producer<'a> {
     sequences: BTreeMap<i32, i32>,
     /// The values of the open transaction.
     pending: Vec<usize>,
+    /// Whether it writes to a source whose mirror may never get the records.
+    pub is_stranded: bool,
 }
 
 impl<'a> Producer<'a> {
@@ -36,6 +38,7 @@ impl<'a> Producer<'a> {
             id: None,
             sequences: BTreeMap::new(),
             pending: Vec::new(),
+            is_stranded: false,
         }
     }
 
@@ -61,6 +64,7 @@ impl<'a> Producer<'a> {
     /// Continues in another cluster, with the same id and sequence numbers.
     pub fn move_to(&mut self, side: &Context) {
         self.connections = Connections::new(side);
+        self.is_stranded = false;
     }
 
     /// Writes a batch to each partition.
@@ -80,7 +84,14 @@ impl<'a> Producer<'a> {
         let base = call.await?.responses[0].partition_responses[0].base_offset;
         *self.sequences.entry(partition).or_default() += i32::from(BATCH_RECORDS);
         for (offset, value) in (base..).zip(first..).take(BATCH_RECORDS.into()) {
-            let other = self.world.model().acked.insert((partition, offset), value);
+            let other = match self.is_stranded {
+                true => self
+                    .world
+                    .model()
+                    .stranded
+                    .insert((partition, offset), value),
+                false => self.world.model().acked.insert((partition, offset), value),
+            };
             assert!(
                 other.is_none(),
                 "lost-write: two records were acknowledged at {partition}/{offset}"

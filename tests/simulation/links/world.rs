@@ -1,8 +1,9 @@
 //! The two clusters, and what their clients have observed.
 
 use std::cell::{RefCell, RefMut};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::rc::Rc;
 use std::time::Duration;
 
 use ottla_base::ids::BrokerId;
@@ -22,6 +23,14 @@ pub const TARGET: Range<usize> = 3..6;
 pub const TOPIC: &str = "mirrored";
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
+fn other_cluster(broker: usize) -> Range<usize> {
+    if SOURCE.contains(&broker) {
+        TARGET
+    } else {
+        SOURCE
+    }
+}
+
 #[derive(Default)]
 pub struct Model {
     pub partitions: i32,
@@ -36,6 +45,12 @@ pub struct Model {
     pub mirrored: BTreeMap<i32, i64>,
     /// Whether the source may have deleted records before they were mirrored.
     pub may_be_incomplete: bool,
+    /// What the source has acknowledged, but a failover may leave behind.
+    pub stranded: BTreeMap<Position, usize>,
+    /// The offsets that a failover has skipped.
+    pub gaps: BTreeMap<i32, Range<i64>>,
+    /// The values whose transactions were open in the mirror when it failed over.
+    pub force_aborted: BTreeSet<usize>,
 }
 
 impl Model {
@@ -52,10 +67,11 @@ impl Model {
 
 pub struct World {
     pub seed: u64,
-    pub fleet: Fleet,
+    pub fleet: Rc<Fleet>,
     pub source: Context,
     pub target: Context,
-    model: RefCell<Model>,
+    pub target_brokers: Range<usize>,
+    model: Rc<RefCell<Model>>,
 }
 
 impl World {
@@ -68,7 +84,11 @@ impl World {
                     .map(|it| HostPort::new(&host(it), CLUSTER_PORT))
                     .collect();
             });
-            let bootstrap = SOURCE.map(|it| format!("{}:{PORT}", host(it))).collect();
+        }
+        for (index, broker) in fleet.cluster.brokers.iter().enumerate() {
+            let bootstrap = other_cluster(index)
+                .map(|it| format!("{}:{PORT}", host(it)))
+                .collect();
             broker.set_link_source(SourceProfile {
                 bootstrap,
                 ..Default::default()
@@ -88,8 +108,21 @@ impl World {
             seed: plan.seed,
             source: side(SOURCE, plan.seed),
             target: side(TARGET, !plan.seed),
-            fleet,
-            model: RefCell::default(),
+            target_brokers: TARGET,
+            fleet: Rc::new(fleet),
+            model: Rc::default(),
+        }
+    }
+
+    /// Returns the same world, in which the source and the target have swapped roles.
+    pub fn reversed(&self) -> Self {
+        Self {
+            seed: self.seed,
+            fleet: Rc::clone(&self.fleet),
+            source: self.target.clone(),
+            target: self.source.clone(),
+            target_brokers: other_cluster(self.target_brokers.start),
+            model: Rc::clone(&self.model),
         }
     }
 
