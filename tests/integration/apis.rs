@@ -23,6 +23,7 @@ mod reconcile_cost;
 mod redrive;
 pub mod released;
 mod released_clients;
+mod released_links;
 mod released_outcomes;
 mod repair;
 mod security_commands;

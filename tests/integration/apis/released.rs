@@ -21,7 +21,7 @@ use crate::support::client::produce;
 use crate::support::server::copy;
 use crate::support::share;
 
-const RELEASED: [&str; 12] = [
+const RELEASED: [&str; 13] = [
     "data-5cbd310",
     "data-level-5",
     "data-level-6",
@@ -34,9 +34,10 @@ const RELEASED: [&str; 12] = [
     "data-level-13",
     "data-level-14",
     "data-level-15",
+    "data-level-16",
 ];
 /// The directories that were written with `--queue`.
-const WITH_QUEUES: [&str; 9] = [
+const WITH_QUEUES: [&str; 10] = [
     "data-level-7",
     "data-level-8",
     "data-level-9",
@@ -46,9 +47,10 @@ const WITH_QUEUES: [&str; 9] = [
     "data-level-13",
     "data-level-14",
     "data-level-15",
+    "data-level-16",
 ];
 /// The directories that were written with `--schemas`, whose brokers were killed.
-const KILLED: [&str; 8] = [
+const KILLED: [&str; 9] = [
     "data-level-8",
     "data-level-9",
     "data-level-10",
@@ -57,6 +59,7 @@ const KILLED: [&str; 8] = [
     "data-level-13",
     "data-level-14",
     "data-level-15",
+    "data-level-16",
 ];
 /// The directories that were written with `--storage`. Their other topics need no store.
 const WITH_STORAGE: [&str; 3] = ["data-level-9", "data-level-10", "data-level-11"];
@@ -68,6 +71,8 @@ const WITH_BALANCER: [&str; 2] = ["data-level-12", "data-level-13"];
 pub const WITH_OUTCOMES: [&str; 1] = ["data-level-13"];
 /// The directories that were written with `--clients`.
 pub const WITH_CLIENTS: [&str; 1] = ["data-level-15"];
+/// The directories that were written with `--links`.
+pub const WITH_LINKS: [&str; 1] = ["data-level-16"];
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const RECORDS: i64 = 3;
 /// The first record of `trimmed` that was not deleted.
@@ -173,6 +178,12 @@ fn check(client: &mut Client, released: &str) {
     if WITH_CLIENTS.contains(&released) {
         wanted.extend(["checkpoint-app-changelog", "checkpoint-input"]);
         wanted.extend(["log-app-changelog", "log-input"]);
+    }
+    if WITH_LINKS.contains(&released) {
+        wanted.extend(["checkpoint-mirror", "log-mirror"]);
+        wanted.extend(["checkpoint-promoted", "log-promoted"]);
+        wanted.extend(["checkpoint-failed-over", "log-failed-over"]);
+        wanted.extend(["checkpoint-rolled-back", "log-rolled-back"]);
     }
     if WITH_BALANCER.contains(&released) {
         wanted.extend([
