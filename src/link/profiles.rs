@@ -39,7 +39,9 @@ impl Profiles for ProfileDirectory {
         let name = format!("{link}.properties");
         let file = self.0.as_ref().map(|it| it.join(&name));
         Box::pin(async move {
-            let file = file.ok_or_else(|| format!("links.profiles_dir is not set: set it to a directory with the source's client properties in {name}"))?;
+            let file = file.ok_or_else(|| {
+                format!("links.profiles_dir is not set: set it to a directory with the source's client properties in {name}")
+            })?;
             tokio::task::spawn_blocking(move || read(&file))
                 .await
                 .map_err(|it| it.to_string())?

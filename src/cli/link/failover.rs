@@ -71,9 +71,9 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         target.status(&mut client).await?
     } else {
         let effects = outcome.plans.iter().map(|(topic, plans)| {
-let [_, unmirrored, behind, aborted] = row(topic, plans);
-format!("make topic {topic} writable (unmirrored offsets: {unmirrored}; behind: {behind}; aborted transactions: {aborted})")
-});
+            let [_, unmirrored, behind, aborted] = row(topic, plans);
+            format!("make topic {topic} writable (unmirrored offsets: {unmirrored}; behind: {behind}; aborted transactions: {aborted})")
+        });
         consent.review_effects(&mut client, effects).await?;
         outcome = target.change(&mut client, action, false).await?;
         target.refuse_if_blocked("fail over", &outcome, false)?;

@@ -104,11 +104,13 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         schemas: false,
         ..options.clone()
     };
-    let outcome = promote(args, &mut client, topics, checked.topics).await.inspect_err(|_| {
-        if args.fence {
-            notice!("ottla: the source still denies writes; to undo that, delete its ACLs that deny User:* Write on these topics");
-        }
-    })?;
+    let outcome = promote(args, &mut client, topics, checked.topics)
+        .await
+        .inspect_err(|_| {
+            if args.fence {
+                notice!("ottla: the source still denies writes; to undo that, delete its ACLs that deny User:* Write on these topics");
+            }
+        })?;
     if options.schemas {
         promote(
             args,

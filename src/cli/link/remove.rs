@@ -54,7 +54,12 @@ pub(super) async fn resync(
         .mirrors
         .into_iter()
         .filter(|it| topics.contains(&it.topic));
-    let effects = mirrors.map(|it| format!("delete mirror {} with its {} offsets, including any records that the source no longer has, and the offsets that groups have committed for it here", it.topic, it.progress.mirrored_offsets));
+    let effects = mirrors.map(|it| {
+        format!(
+            "delete mirror {} with its {} offsets, including any records that the source no longer has, and the offsets that groups have committed for it here",
+            it.topic, it.progress.mirrored_offsets
+        )
+    });
     let reviewed = consent.review_effects(&mut client, effects).await?;
     if consent.dry_run {
         return reviewed.finish_dry_run(target.format, false);

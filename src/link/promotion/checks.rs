@@ -183,7 +183,10 @@ async fn active_groups(
                 .is_some(),
         };
         if has_members {
-            blockers.push(format!("group {} has members at the source; stop them, or pass --live-consumers if they may read some records twice", offsets.group));
+            blockers.push(format!(
+                "group {} has members at the source; stop them, or pass --live-consumers if they may read some records twice",
+                offsets.group
+            ));
         }
     }
     Ok(blockers)

@@ -173,7 +173,16 @@ pub(super) async fn alter(
         let kept = environment.mirrors(&link.name, |it| {
             it.follows_source() && !is_selected(&it.name)
         });
-        outcome.warnings.extend(abridged(kept.iter().map(|it| format!("topic {} is no longer selected, but stays a mirror until it is promoted or deleted", it.name)).collect()));
+        outcome.warnings.extend(abridged(
+            kept.iter()
+                .map(|it| {
+                    format!(
+                        "topic {} is no longer selected, but stays a mirror until it is promoted or deleted",
+                        it.name
+                    )
+                })
+                .collect(),
+        ));
     }
     Ok((
         outcome,

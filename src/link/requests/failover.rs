@@ -52,7 +52,10 @@ pub(super) async fn decide(
                 .filter_map(|id| facts.get(&id)?.failover.clone()),
         );
         if let missing @ 1.. = topic.partitions - plans.len() {
-            offline.push(format!("{missing} partitions of topic {} have no leader here, and fail over once they have one", topic.name));
+            offline.push(format!(
+                "{missing} partitions of topic {} have no leader here, and fail over once they have one",
+                topic.name
+            ));
         }
         outcome.plans.insert(topic.name.clone(), plans);
     }

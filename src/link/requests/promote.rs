@@ -61,7 +61,12 @@ pub(super) async fn decide(
         let others = environment.mirrors(&link.name, |it| {
             it.follows_source() && !wanted.matches(&it.name)
         });
-        outcome.blockers.extend(others.first().map(|it| format!("topic {} still needs the source's new schemas; promote all topics before the registry", it.name)));
+        outcome.blockers.extend(others.first().map(|it| {
+            format!(
+                "topic {} still needs the source's new schemas; promote all topics before the registry",
+                it.name
+            )
+        }));
     }
     if !topics.is_empty() || promotes_schemas {
         let blockers = Box::pin(find_blockers(environment, &link, &topics, &wanted)).await;
@@ -120,7 +125,14 @@ async fn find_blockers(
     let checked = checks::run(environment, link, &mut client, mirrors, false).await?;
     let upstream = SourceLinks::read(&mut client).await?;
     let chained = mirrors.iter().filter(|it| upstream.is_mirror(&it.name));
-    let chained = chained.map(|it| format!("the source's topic {} is itself a mirror, and may lack records; promote it there first", it.name)).collect();
+    let chained = chained
+        .map(|it| {
+            format!(
+                "the source's topic {} is itself a mirror, and may lack records; promote it there first",
+                it.name
+            )
+        })
+        .collect();
     let opposed = upstream
         .back_to(environment)
         .filter(|_| link.syncs_acls)

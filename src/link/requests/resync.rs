@@ -41,7 +41,12 @@ pub(super) async fn decide(
                 .get(*name)
                 .is_none_or(|it| it.error_code.is_error())
     });
-    refuse_any(lost.map(|name| format!("topic {name} could not be copied again: the source does not offer it, or the link no longer selects it")).collect())?;
+    refuse_any(
+        lost.map(|name| {
+            format!("topic {name} could not be copied again: the source does not offer it, or the link no longer selects it")
+        })
+        .collect(),
+    )?;
 
     let mut groups = local_offsets::save(environment, &link, &mirrors).await?;
 

@@ -104,7 +104,10 @@ impl<'a> Demotions<'a> {
             }
         }));
         if partitions.iter().any(|it| it.shared_end < Some(it.end)) {
-            self.outcome.warnings.push(format!("topic {} has offsets that the source lacks, so it must be exported and copied again", topic.name));
+            self.outcome.warnings.push(format!(
+                "topic {} has offsets that the source lacks, so it must be exported and copied again",
+                topic.name
+            ));
         }
         let ends = promoted
             .failover
@@ -148,7 +151,12 @@ impl<'a> Demotions<'a> {
         {
             let is_selected = selector(&link)?;
             let others = topics.iter().filter(|it| !is_selected(&it.0.name));
-            outcome.blockers.extend(others.map(|it| format!("the link does not select topic {}; name it with --topics, or use `ottla link alter`", it.0.name)));
+            outcome.blockers.extend(others.map(|it| {
+                format!(
+                    "the link does not select topic {}; name it with --topics, or use `ottla link alter`",
+                    it.0.name
+                )
+            }));
         }
         (outcome.blockers, outcome.warnings) =
             (abridged(outcome.blockers), abridged(outcome.warnings));
@@ -302,12 +310,19 @@ pub(super) async fn reverse(
         .mirrors
         .iter()
         .filter(|it| wanted.matches(&it.topic) && !is_wanted(it));
-    outcome.warnings.extend(remaining.map(|it| format!("topic {} is still a mirror in the other cluster; promote it there, and repeat this command", it.topic)));
+    outcome.warnings.extend(remaining.map(|it| {
+        format!(
+            "topic {} is still a mirror in the other cluster; promote it there, and repeat this command",
+            it.topic
+        )
+    }));
     if link.syncs_acls {
         acls::read(&mut client).await?;
     }
     if forward.settings.sync_schemas == Some(true) {
-        outcome.warnings.push("the other cluster still copies schemas from this one; repeat this command once its registry is promoted".to_owned());
+        outcome
+            .warnings
+            .push("the other cluster still copies schemas from this one; repeat this command once its registry is promoted".to_owned());
     } else {
         resume_schemas(environment, &mut link, probed.has_registry, &mut outcome).await?;
     }
@@ -319,9 +334,12 @@ pub(super) async fn reverse(
             .next()
             .and_then(|id| demotions.facts[&id].promotion);
         match ours.is_some_and(|(term, _)| term >= copy.promoted_epoch) {
-true => demotions.block(topic, "it was promoted here more recently, so this cluster is the active one; run this command in the other cluster"),
-false => demotions.add(topic, origin, copy),
-}
+            true => demotions.block(
+                topic,
+                "it was promoted here more recently, so this cluster is the active one; run this command in the other cluster",
+            ),
+            false => demotions.add(topic, origin, copy),
+        }
     }
     demotions.decide(before, ProducerId(forward.first_producer_id))
 }
@@ -336,7 +354,11 @@ async fn resume_schemas(
         let ids = Box::pin(schemas::check(environment, link, true)).await?;
         link.set_schemas(SchemaSync::On);
         let ids = abridged(ids.iter().map(ToString::to_string).collect()).join(", ");
-        outcome.warnings.extend((!ids.is_empty()).then(|| format!("the other cluster lacks the schema ids {ids}, so it cannot decode exported records that have them")));
+        outcome.warnings.extend(
+            (!ids.is_empty()).then(|| {
+                format!("the other cluster lacks the schema ids {ids}, so it cannot decode exported records that have them")
+            }),
+        );
         return Ok(());
     }
     if environment.read(|it| it.schemas().contexts().next().is_some()) {
@@ -386,12 +408,27 @@ pub(super) async fn roll_back(
             .map(|id| &demotions.facts[&id])
             .any(|it| it.end != it.promotion.map_or(0, |it| it.1));
         match source.origin_of(topic) {
-_ if topic.mirror.phase() != MirrorPhase::Promoted => demotions.block(topic, "its promotion is not complete"),
-_ if links.is_mirror(&topic.name) => demotions.block(topic, "its source is now a mirror; promote it there instead"),
-_ if is_written => demotions.block(topic, "records have been written here since its promotion; use `ottla link reverse` in the source, or export the topic if that is not Ottla"),
-Err(fault) => demotions.block(topic, &format!("its source is not usable ({})", fault.state.name())),
-Ok(origin) => demotions.add(topic, origin, &status::of_mirror(&before, topic.clone(), Progress::default())),
-}
+            _ if topic.mirror.phase() != MirrorPhase::Promoted => {
+                demotions.block(topic, "its promotion is not complete")
+            }
+            _ if links.is_mirror(&topic.name) => demotions.block(
+                topic,
+                "its source is now a mirror; promote it there instead",
+            ),
+            _ if is_written => demotions.block(
+                topic,
+                "records have been written here since its promotion; use `ottla link reverse` in the source, or export the topic if that is not Ottla",
+            ),
+            Err(fault) => demotions.block(
+                topic,
+                &format!("its source is not usable ({})", fault.state.name()),
+            ),
+            Ok(origin) => demotions.add(
+                topic,
+                origin,
+                &status::of_mirror(&before, topic.clone(), Progress::default()),
+            ),
+        }
     }
     demotions.decide(Some(before), ProducerId(0))
 }

@@ -118,7 +118,12 @@ pub(crate) fn conflict_with(back: &LinkStatus) -> Option<String> {
         .mirrors
         .iter()
         .any(|it| it.progress.state != MirrorState::Promoted);
-    (has_mirrors && back.settings.sync_acls == Some(true)).then(|| format!("ACLs are not synced, because the source's link {} has mirrors and syncs ACLs too; set --sync-acls false on the link of the cluster that is in use", back.name))
+    (has_mirrors && back.settings.sync_acls == Some(true)).then(|| {
+        format!(
+            "ACLs are not synced, because the source's link {} has mirrors and syncs ACLs too; set --sync-acls false on the link of the cluster that is in use",
+            back.name
+        )
+    })
 }
 
 pub(crate) async fn sync(
@@ -149,7 +154,11 @@ pub(crate) async fn sync(
                 .filter(|acl| !source.contains(acl) && it.links().owners_of(acl).next().is_none())
                 .count()
         });
-        warnings.extend((only_here > 0).then(|| format!("{only_here} ACLs exist here but not at the source; delete any that were revoked there")));
+        warnings.extend(
+            (only_here > 0).then(|| {
+                format!("{only_here} ACLs exist here but not at the source; delete any that were revoked there")
+            }),
+        );
     }
     let mut topics = Topics::default();
     topics.promoted.extend(link.retired.iter().cloned());
@@ -159,7 +168,12 @@ pub(crate) async fn sync(
     let fences = source
         .iter()
         .filter(|it| is_fence(it) && is_selected(&it.name) && !topics.covers_promoted(it));
-    warnings.extend(fences.map(|it| format!("the source denies all users Write on topic {}; that ACL counts as a fence, and is not copied", it.name)));
+    warnings.extend(fences.map(|it| {
+        format!(
+            "the source denies all users Write on topic {}; that ACL counts as a fence, and is not copied",
+            it.name
+        )
+    }));
     let owned: BTreeSet<Acl> =
         environment.read(|it| it.links().acls_of(&link.name).cloned().collect());
     if source.is_empty() && !owned.is_empty() {
@@ -182,7 +196,10 @@ pub(crate) async fn sync(
         .plan(&source, &owned, is_present)
         .len()
         .saturating_sub(changes.len());
-    warnings.extend((withheld > 0).then(|| format!("{withheld} of the source's ACL changes are not copied, because they could affect the clients of promoted topics")));
+    warnings.extend(
+        (withheld > 0)
+            .then(|| format!("{withheld} of the source's ACL changes are not copied, because they could affect the clients of promoted topics")),
+    );
     for changes in changes.chunks(CHANGES_PER_ENTRY) {
         environment
             .commit(&|metadata| {
@@ -231,7 +248,8 @@ pub(crate) fn missing_users(environment: &Environment, acls: &BTreeSet<Acl>) -> 
             && !environment.read(|it| it.access().users.contains_key(*user))
     });
     let names = abridged(users.iter().map(ToString::to_string).collect()).join(", ");
-    (!users.is_empty()).then(|| format!("these users have ACLs but no password here; `ottla user create` those that need one: {names}"))
+    (!users.is_empty())
+        .then(|| format!("these users have ACLs but no password here; `ottla user create` those that need one: {names}"))
 }
 
 #[cfg(test)]

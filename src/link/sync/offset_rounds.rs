@@ -80,7 +80,9 @@ async fn unconfigured_queues(
                 .await
                 .is_ok_and(|all| all.values().all(|(_, is_set)| !is_set))
         {
-            warnings.push(format!("share group {group} has no configs here; copy the source's with `ottla migrate copy --only group-configs`"));
+            warnings.push(format!(
+                "share group {group} has no configs here; copy the source's with `ottla migrate copy --only group-configs`"
+            ));
         }
     }
     warnings

@@ -135,8 +135,19 @@ pub(crate) async fn check(
     if is_copy && link.schemas() != SchemaSync::On {
         let is_unissued =
             |it: &&RegisteredSchema| source.last_ids.get(context_of(&it.subject)) < Some(&it.id);
-        refuse_any(target.versions.values().filter(is_unissued).map(|it| format!(
-"version {} of subject {} has id {}, which the source may give to another schema; export it, and delete it here permanently", it.version, it.subject, it.id)).collect())?;
+        refuse_any(
+            target
+                .versions
+                .values()
+                .filter(is_unissued)
+                .map(|it| {
+                    format!(
+                        "version {} of subject {} has id {}, which the source may give to another schema; export it, and delete it here permanently",
+                        it.version, it.subject, it.id
+                    )
+                })
+                .collect(),
+        )?;
     }
     let ids = |it: &Catalog| BTreeSet::from_iter(it.versions.values().map(|it| it.id));
     let only_here = &ids(&target) - &ids(&source);
@@ -197,8 +208,11 @@ async fn remove_superseded(mut local: Local<'_>, source: &Catalog) -> Result<Vec
         import(local, kept, READ_ONLY).await?;
     }
     for path in paths {
-        if_found(call::<Value>(&mut local, "DELETE", &path, None).await).map_err(|why| Error::refused(format!(
-"cannot remove {path}, which the source no longer has: {why}; set --sync-schemas false, delete it here permanently, and set it to true again")))?;
+        if_found(call::<Value>(&mut local, "DELETE", &path, None).await).map_err(|why| {
+            Error::refused(format!(
+                "cannot remove {path}, which the source no longer has: {why}; set --sync-schemas false, delete it here permanently, and set it to true again"
+            ))
+        })?;
     }
     let live = target.versions.values().filter(|it| !it.deleted);
     only_here.extend(

@@ -73,12 +73,19 @@ pub(crate) async fn discover<'a>(
     });
     for (name, exists) in candidates {
         match links.copy_of(environment, name) {
-Some(_) if links.is_mirror(name) => {}
-_ if !exists => names.push(name.as_str()),
-Some(_) => new.problems.push(format!("topic {name} was promoted at the source, and is still writable here: run `ottla link reverse {}`", link.name)),
-None if has_switched => new.problems.push(format!("topic {name} already exists in both clusters, each with its own records: export it in the cluster that is not in use, and delete it there")),
-None => new.problems.push(format!("topic {name} already exists in this cluster: stop its clients, export what you need and delete it here, or leave it out with --exclude")),
-}
+            Some(_) if links.is_mirror(name) => {}
+            _ if !exists => names.push(name.as_str()),
+            Some(_) => new.problems.push(format!(
+                "topic {name} was promoted at the source, and is still writable here: run `ottla link reverse {}`",
+                link.name
+            )),
+            None if has_switched => new.problems.push(format!(
+                "topic {name} already exists in both clusters, each with its own records: export it in the cluster that is not in use, and delete it there"
+            )),
+            None => new.problems.push(format!(
+                "topic {name} already exists in this cluster: stop its clients, export what you need and delete it here, or leave it out with --exclude"
+            )),
+        }
     }
     let mut configs = synced_configs(client, &names).await?;
     for name in names {
@@ -133,7 +140,8 @@ pub(crate) async fn sync(
         }
     }
     let retired = link.retired.iter().filter(|it| source.0.contains_key(*it));
-    let warnings = retired.map(|it| format!("topic {it} was deleted here after its promotion, so its source is neither mirrored nor watched"));
+    let warnings = retired
+        .map(|it| format!("topic {it} was deleted here after its promotion, so its source is neither mirrored nor watched"));
     refuse_any(problems).map(|()| warnings.collect())
 }
 

@@ -28,7 +28,10 @@ pub(super) async fn copy_offsets(
         .filter(|it| !it.failover.is_empty())
     {
         let ends = Vec::from_iter((0..).map_while(|it| mirror.complete_until(it)));
-        warnings.push(format!("a consumer that has stored its own positions in topic {} must lower them to at most {ends:?}, by partition, or it skips records", mirror.topic));
+        warnings.push(format!(
+            "a consumer that has stored its own positions in topic {} must lower them to at most {ends:?}, by partition, or it skips records",
+            mirror.topic
+        ));
     }
     // In an incomplete topic, a group may have passed records that only the source has.
     for mirror in topics
@@ -86,15 +89,24 @@ pub(super) async fn copy_offsets(
             continue;
         }
         match active_members(source, group).await? {
-Some(_) => warnings.push(format!("group {group} has members at the source, so it keeps its offsets there and may read records twice")),
-None => {
-commit_with_metadata(source, group, &ours).await?;
-for (partition, (new, _)) in &ours {
-let old = theirs.get(partition).map_or_else(|| "none".to_owned(), |it| it.0.to_string());
-notice!("ottla: moved group {} in partition {} of topic {} at the source from {old} to {new}", shown(group), partition.1, shown(&partition.0));
-}
-}
-}
+            Some(_) => warnings.push(format!(
+                "group {group} has members at the source, so it keeps its offsets there and may read records twice"
+            )),
+            None => {
+                commit_with_metadata(source, group, &ours).await?;
+                for (partition, (new, _)) in &ours {
+                    let old = theirs
+                        .get(partition)
+                        .map_or_else(|| "none".to_owned(), |it| it.0.to_string());
+                    notice!(
+                        "ottla: moved group {} in partition {} of topic {} at the source from {old} to {new}",
+                        shown(group),
+                        partition.1,
+                        shown(&partition.0)
+                    );
+                }
+            }
+        }
     }
     Ok(warnings)
 }

@@ -37,12 +37,15 @@ pub(super) async fn export(
         let outcome = Box::pin(export.topic(client, source, mirror)).await;
         export.progress.erase();
         outcome.map_err(|verdict| {
-let why = match verdict {
-Verdict::Unreadable(why) => why.to_string(),
-Verdict::Different(why) | Verdict::Behind(why) => why,
-};
-Failure::Rejected(format!("topic {} is read-only and keeps its records, but does not follow the other cluster until this command succeeds: {why}", mirror.topic))
-})?;
+            let why = match verdict {
+                Verdict::Unreadable(why) => why.to_string(),
+                Verdict::Different(why) | Verdict::Behind(why) => why,
+            };
+            Failure::Rejected(format!(
+                "topic {} is read-only and keeps its records, but does not follow the other cluster until this command succeeds: {why}",
+                mirror.topic
+            ))
+        })?;
     }
     let Some((output, path)) = export.output.zip(path) else {
         return Ok(None);
