@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures::future::{join, join_all};
+use futures::StreamExt as _;
+use futures::future::join;
 use ottla_admin::links::MirrorState;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{PartitionId, TopicId};
@@ -35,6 +36,8 @@ const LINK_BYTES: usize = 32 << 20;
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 const RESPONSE_BYTES_MIN: usize = 64 << 10;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
+/// With more, a commit could time out only because it waits behind the others.
+const COMMITS_AT_ONCE: usize = 128;
 const TOPIC_IDS_FROM: i16 = 13;
 /// The period over which the rate of a catch-up is measured.
 const RATE_WINDOW_MS: i64 = 60_000;
@@ -354,7 +357,8 @@ impl Session<'_> {
     async fn commit(&mut self) {
         let rounds = std::mem::take(&mut self.rounds);
         let commits = Vec::from_iter(rounds.into_iter().map(|it| self.commit_round(it)));
-        for (id, outcome) in join_all(commits).await {
+        let outcomes = futures::stream::iter(commits).buffer_unordered(COMMITS_AT_ONCE);
+        for (id, outcome) in outcomes.collect::<Vec<_>>().await {
             if let Err(fault) = outcome
                 && let Some(assignment) = self.remove(id)
             {

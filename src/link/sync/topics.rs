@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_admin::impact::counted;
 use ottla_admin::links::MirrorState;
 use ottla_admin::links::topics::synced_configs;
 use ottla_base::ids::TopicId;
@@ -26,6 +27,8 @@ const TOPICS_PER_ENTRY: usize = 100;
 /// New partitions hold their elections in waves of this size, so that none times out behind others.
 const PARTITIONS_PER_ENTRY: usize = 500;
 const ELECTIONS_TIMEOUT: Duration = Duration::from_secs(60);
+/// Further waves wait for the next round, so that the other syncs and promotions continue.
+const WAVES_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// The source's topics that a link selects and has no mirror of.
 #[derive(Default)]
@@ -114,6 +117,7 @@ pub(crate) async fn sync(
         super::acls::sync(environment, link, client).await?;
     }
     let (mut entry, mut partitions) = (Vec::new(), 0);
+    let (deadline, mut left) = (Instant::now() + WAVES_TIME_MAX, topics.len());
     for (name, topic, configs) in topics {
         let count = topic.partitions.len().min(PARTITIONS_PER_REQUEST_MAX);
         if entry.len() == TOPICS_PER_ENTRY || partitions + count > PARTITIONS_PER_ENTRY {
@@ -121,7 +125,11 @@ pub(crate) async fn sync(
             problems.extend(create(environment, link, std::mem::take(&mut entry)).await?);
             await_first_fetches(environment, link, &ids).await;
             partitions = 0;
+            if Instant::now() >= deadline {
+                break;
+            }
         }
+        left -= 1;
         partitions += count;
         entry.push(new_mirror(environment, link, name, topic, &configs));
     }
@@ -142,7 +150,8 @@ pub(crate) async fn sync(
     let retired = link.retired.iter().filter(|it| source.0.contains_key(*it));
     let warnings = retired
         .map(|it| format!("topic {it} was deleted here after its promotion, so its source is neither mirrored nor watched"));
-    refuse_any(problems).map(|()| warnings.collect())
+    let later = (left > 0).then(|| format!("{} yet to be created", counted(left, "mirror")));
+    refuse_any(problems).map(|()| warnings.chain(later).collect())
 }
 
 /// Waits until new mirrors have leaders, and those have heard from the source or given up.
