@@ -438,6 +438,7 @@ impl Partitions {
             return self.reopen_after_repair(log, wanted.me, (has_met, may_rebuild));
         }
 
+        let is_full = matches!(why, OpenPartitionError::DiskFull);
         let (reason, is_tried_again) = match why {
             OpenPartitionError::Offline(reason) => (reason, self.ended.has(id)),
             OpenPartitionError::DiskFull => (
@@ -450,11 +451,15 @@ impl Partitions {
                 (format!("{lost}; run `ottla repair`"), false)
             }
         };
-        let repair = self.repair_command(id, &wanted.name);
-        tracing::error!(
-            topic = wanted.name, partition = %id, reason, repair,
-            "a partition is offline; if its files are corrupt, stop the broker and repair them"
-        );
+        if is_full {
+            tracing::error!(topic = wanted.name, partition = %id, reason, "a partition is offline");
+        } else {
+            let repair = self.repair_command(id, &wanted.name);
+            tracing::error!(
+                topic = wanted.name, partition = %id, reason, repair,
+                "a partition is offline; if its files are corrupt, stop the broker and repair them"
+            );
+        }
         self.replicas
             .insert(id, HostedPartition::Offline(reason.into()));
         if is_tried_again {
