@@ -77,7 +77,9 @@ impl Leader<'_> {
         let limits = Limits {
             bytes: config.retention_bytes.map(i64::unsigned_abs),
             oldest,
-            kept_from: self.replica.keep_failover_gap(held, oldest),
+            kept_from: self
+                .replica
+                .hold_for_failover(held, Timestamp(self.now()), oldest),
         };
         let (state, before) = self.state();
         let Some(NewLogStart { log_start, by }) = self

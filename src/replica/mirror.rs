@@ -3,12 +3,23 @@
 use std::sync::atomic::Ordering;
 
 use ottla_base::ids::{Offset, ProducerId, Term, Timestamp};
+use ottla_state::links::FailoverPlan;
 use ottla_state::mirror::MirrorState;
 use ottla_state::producer_state::ProducerError;
 use tokio::sync::oneshot;
 
 use crate::state::Replica;
 use crate::submission::{MirrorGuard, MirrorWrite, Request, Submission, SubmitError};
+
+/// The time that groups get to start after a failover. They may resume at the log start offset.
+const FAILOVER_GRACE_MS: i64 = 3_600_000;
+
+/// Returns the offset from which a failover holds back retention by time.
+fn held_from(plan: &FailoverPlan, now: Timestamp, oldest: Option<Timestamp>) -> Option<Offset> {
+    let is_recent = now.0 - plan.time_ms < FAILOVER_GRACE_MS;
+    let offset = if is_recent { 0 } else { plan.mirrored_end };
+    (oldest <= Some(Timestamp(plan.time_ms))).then_some(Offset(offset))
+}
 
 impl Replica {
     /// Makes the replica refuse clients' writes until it has applied a promotion. Must be called
@@ -48,21 +59,20 @@ impl Replica {
         term > 0 && self.term() == Some(Term(term))
     }
 
-    /// Lowers `kept_from` to the gap of a failover that is not older than `oldest`. A consumer whose
-    /// offset is in the gap would otherwise be reset, and skip the records after it.
+    /// Lowers `kept_from` after a failover that is not older than `oldest`. A consumer whose offset is
+    /// deleted would be reset to the end, and skip the records after the gap.
     #[must_use]
-    pub fn keep_failover_gap(
+    pub fn hold_for_failover(
         &self,
         kept_from: Option<Offset>,
+        now: Timestamp,
         oldest: Option<Timestamp>,
     ) -> Option<Offset> {
         let machine = self.machine.lock();
-        let plan = machine.mirror().and_then(|it| it.failover.as_ref());
-        let gap = plan.filter(|it| oldest <= Some(Timestamp(it.time_ms)));
-        gap.map(|it| Offset(it.mirrored_end))
-            .into_iter()
-            .chain(kept_from)
-            .min()
+        let held = machine
+            .mirror()
+            .and_then(|it| held_from(it.failover.as_ref()?, now, oldest));
+        held.into_iter().chain(kept_from).min()
     }
 
     pub(super) fn promotion(&self) -> Option<(Term, Offset)> {
@@ -98,5 +108,23 @@ impl Replica {
         self.enqueue(Request::Mirrored(Box::new((guard, write)), done))
             .await;
         async { outcome.await.unwrap_or(Err(SubmitError::Unknown)) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failover_holds_the_whole_log_at_first_and_its_gap_for_the_retention_time() {
+        const DAY: i64 = 86_400_000;
+        let plan = FailoverPlan {
+            time_ms: DAY,
+            mirrored_end: 80,
+            ..Default::default()
+        };
+        let held = [1, FAILOVER_GRACE_MS, DAY + 1]
+            .map(|age| held_from(&plan, Timestamp(DAY + age), Some(Timestamp(age))));
+        assert_eq!(held, [Some(Offset(0)), Some(Offset(80)), None]);
     }
 }

@@ -554,7 +554,7 @@ impl Replica {
         let bytes = bytes.map(|bytes| bytes.max(u64::from(!may_empty)));
         let ms = config.retention_ms.filter(|ms| by_time && *ms >= 0);
         let oldest = ms.map(|ms| Timestamp(now.0.saturating_sub(ms)));
-        let kept_from = self.keep_failover_gap(kept_from, oldest);
+        let kept_from = self.hold_for_failover(kept_from, now, oldest);
         let is_old = |segment: &SegmentInfo| {
             let oldest =
                 oldest.filter(|_| kept_from.is_none_or(|kept| segment.next_offset <= kept));
