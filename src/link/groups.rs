@@ -223,35 +223,31 @@ async fn reset_share_group(
         ))
     }));
     // A reset discards the delivery state, so it must not reach a topic that has failed over.
-    environment.read(|it| {
-        starts.retain(|(id, _)| match synced.is_minimum {
-            true => it.queues().subscription(&group, id.topic).is_none(),
-            false => it
-                .links()
-                .unpromoted(id.topic)
-                .is_some_and(|it| it.failover.is_none()),
-        })
-    });
-    // A subscribed group counts as having start offsets, so their reset should not fail.
-    let is_led = || starts.iter().all(|(id, _)| context.leader(*id).is_some());
-    if !context.controller.wait_served(RESET_TIMEOUT, is_led).await {
-        return Err(Error::unavailable(format!(
-            "a partition of share group {group} has no leader in this cluster"
-        )));
+    if !synced.is_minimum {
+        environment.read(|it| {
+            starts.retain(|(id, _)| {
+                it.links()
+                    .unpromoted(id.topic)
+                    .is_some_and(|it| it.failover.is_none())
+            })
+        });
     }
     let topics = BTreeSet::from_iter(starts.iter().map(|(id, _)| id.topic));
     environment
         .commit(&|it| Ok(it.decide_subscribe(&group, &topics)?))
         .await?;
-    let results = context
-        .queues
-        .on_leaders(
-            QueueAction::Reset,
-            &group,
-            starts,
-            Instant::now() + RESET_TIMEOUT,
-        )
-        .await;
+    let run = |action, starts| {
+        context
+            .queues
+            .on_leaders(action, &group, starts, Instant::now() + RESET_TIMEOUT)
+    };
+    let mut results = BTreeMap::new();
+    if synced.is_minimum {
+        // The subscription may be from an attempt that did not reach all partitions.
+        results = run(QueueAction::Describe, starts.clone()).await;
+        starts.retain(|(id, _)| results[id].as_ref().is_ok_and(|it| it.start < 0));
+    }
+    results.extend(run(QueueAction::Reset, starts).await);
     match results.into_values().find_map(Result::err) {
         Some(code) => Err(Error::unavailable(format!(
             "cannot set the start offsets of share group {group}: {code}"
