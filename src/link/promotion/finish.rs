@@ -72,7 +72,10 @@ pub(crate) async fn run(
     topics: &[MirroredTopic],
 ) -> Result<()> {
     let done = steps::run(environment, link, topics, &step).await;
-    let failed_over = topics.iter().filter(|it| it.mirror.failover.is_some());
+    // Only these can have offsets that no final sync has replaced.
+    let inexact = topics.iter().filter(|it| {
+        !it.follows_source() && (it.mirror.failover.is_some() || it.mirror.reversal.is_some())
+    });
     let starts = done
         .iter()
         .filter(|it| it.1.start > 0)
@@ -81,7 +84,7 @@ pub(crate) async fn run(
     local_offsets::raise_to(
         environment,
         link,
-        &Vec::from_iter(failed_over.cloned()),
+        &Vec::from_iter(inexact.cloned()),
         &starts,
     )
     .await?;

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::join_all;
 use ottla_base::ids::PartitionId;
 use ottla_state::links::{EarlierGroup, Link};
+use ottla_state::metadata::names::OFFSETS_TOPIC;
 
-use super::offsets::{SourceGroup, commit, local};
+use super::offsets::{SourceGroup, commit, local, local_at};
 use crate::environment::{Environment, MirroredTopic};
 use crate::error::Result;
 use crate::groups::GroupOffset;
@@ -35,15 +37,25 @@ pub(crate) async fn raise_to(
             metadata: String::new(),
         })
     };
-    let groups = local(environment, link, topics, false).await?.into_iter();
-    let groups = Vec::from_iter(groups.map(|(group, partitions)| {
-        SourceGroup::at_least(
-            group,
-            false,
-            partitions.into_keys().filter_map(raise).collect(),
-        )
-    }));
-    commit(environment, link, &groups, false).await.map(drop)
+    let raise_at = |coordinator| async move {
+        let groups = local_at(environment, link, coordinator, topics, false)
+            .await?
+            .into_iter();
+        let groups = Vec::from_iter(groups.map(|(group, partitions)| {
+            SourceGroup::at_least(
+                group,
+                false,
+                partitions.into_keys().filter_map(raise).collect(),
+            )
+        }));
+        commit(environment, link, &groups, false).await.map(drop)
+    };
+    // The partitions already serve, so an offline coordinator must not delay the other groups.
+    let coordinators = environment.read(|it| it.coordinators(OFFSETS_TOPIC));
+    join_all(coordinators.into_iter().map(raise_at))
+        .await
+        .into_iter()
+        .collect()
 }
 
 /// Returns the groups of reversed topics, at offsets that are valid in their sources. Share groups

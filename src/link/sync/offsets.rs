@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_admin::group_offsets::commits_stable_in;
 use ottla_admin::groups::all_groups;
 use ottla_admin::links::Patterns;
+use ottla_base::ids::PartitionId;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::DescribeShareGroupOffsetsRequest;
@@ -144,39 +145,50 @@ pub(crate) async fn read(
     Ok(groups)
 }
 
+/// Offsets by group, topic and partition.
+type LocalOffsets = BTreeMap<String, BTreeMap<(String, i32), i64>>;
+
 /// Returns the offsets that this cluster's groups have in `topics`.
 pub(super) async fn local(
     environment: &Environment,
     link: &Link,
     topics: &[MirroredTopic],
     only_synced: bool,
-) -> Result<BTreeMap<String, BTreeMap<(String, i32), i64>>> {
-    let (names, mut groups) = (
-        BTreeSet::from_iter(topics.iter().map(|it| &it.name)),
-        BTreeMap::<_, BTreeMap<_, _>>::new(),
-    );
+) -> Result<LocalOffsets> {
+    let mut groups = LocalOffsets::new();
     for id in environment.read(|it| it.coordinators(OFFSETS_TOPIC)) {
-        let (broker, _) =
-            environment.context.node.leader(id).ok_or_else(|| {
-                Error::unavailable("a group coordinator of this cluster is offline")
-            })?;
-        let all: Vec<(String, String, i32, i64)> = peers::call(
-            environment,
-            broker,
-            &link.name,
-            PeerRequest::ListOffsets {
-                partition: id.partition.0,
-                only_synced,
-            },
-        )
-        .await?;
-        for (group, topic, partition, offset) in all.into_iter().filter(|it| names.contains(&it.1))
-        {
-            groups
-                .entry(group)
-                .or_default()
-                .insert((topic, partition), offset);
-        }
+        groups.extend(local_at(environment, link, id, topics, only_synced).await?);
+    }
+    Ok(groups)
+}
+
+/// Like [`local`], but for the groups of one coordinator.
+pub(super) async fn local_at(
+    environment: &Environment,
+    link: &Link,
+    coordinator: PartitionId,
+    topics: &[MirroredTopic],
+    only_synced: bool,
+) -> Result<LocalOffsets> {
+    let (broker, _) = environment
+        .context
+        .node
+        .leader(coordinator)
+        .ok_or_else(|| Error::unavailable("a group coordinator of this cluster is offline"))?;
+    let request = PeerRequest::ListOffsets {
+        partition: coordinator.partition.0,
+        only_synced,
+    };
+    let all: Vec<(String, String, i32, i64)> =
+        peers::call(environment, broker, &link.name, request).await?;
+
+    let names = BTreeSet::from_iter(topics.iter().map(|it| &it.name));
+    let mut groups = LocalOffsets::new();
+    for (group, topic, partition, offset) in all.into_iter().filter(|it| names.contains(&it.1)) {
+        groups
+            .entry(group)
+            .or_default()
+            .insert((topic, partition), offset);
     }
     Ok(groups)
 }
