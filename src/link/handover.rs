@@ -195,10 +195,14 @@ impl Leader<'_> {
             return *plan;
         }
         let runtime = self.environment.runtime(self.link);
-        let seen = runtime
-            .tracker
-            .update(self.replica.id(), |it| (it.settle(), it.source_end));
-        let (caught_up_at, source_end) = seen.unwrap_or_default();
+        let seen = runtime.tracker.update(self.replica.id(), |it| {
+            (
+                it.settle(),
+                it.source_end,
+                it.starts_before(marks.log_start),
+            )
+        });
+        let (caught_up_at, source_end, starts_late) = seen.unwrap_or_default();
         let (now, end) = (self.environment.now(), marks.high_watermark.0);
         let known = FailoverPlan {
             partition: self.replica.id().partition.0,
@@ -211,7 +215,9 @@ impl Leader<'_> {
             lag_ms: caught_up_at
                 .max(stored.caught_up_at)
                 .map(|at| (now - at).max(0)),
-            is_incomplete: stored.divergence.is_some() || incompleteness(&stored).is_some(),
+            is_incomplete: stored.divergence.is_some()
+                || incompleteness(&stored).is_some()
+                || (limits.is_reversed && starts_late),
             aborted: failover::open_transactions(&self.replica.machine().lock()),
         };
         let omitted = self.environment.has_flaw(Flaw::LinkGapOmitted).then_some(0);
@@ -297,9 +303,7 @@ fn facts(environment: &Environment, link: &str, replica: &Replica) -> Option<Par
                 .iter()
                 .any(|(id, _)| others.iter().any(|it| it.contains(*id))),
         start: marks.log_start.0,
-        starts_after_source: tracked
-            .source_start
-            .is_some_and(|it| (0..marks.log_start.0).contains(&it)),
+        starts_after_source: tracked.starts_before(marks.log_start),
         promotion: stored.promotion().map(|(term, offset)| (term.0, offset.0)),
         failover: stored.failover.as_deref().cloned(),
         incompleteness: incompleteness(&stored),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use ottla_admin::links::{MirrorState, Progress};
-use ottla_base::ids::PartitionId;
+use ottla_base::ids::{Offset, PartitionId};
 use ottla_base::sync::Mutex;
 use ottla_replica::Replica;
 
@@ -83,6 +83,12 @@ impl Tracked {
         let confirmed = self.idle_in.take().map(|it| it.load(Ordering::SeqCst));
         self.caught_up_at = self.caught_up_at.max(confirmed);
         self.caught_up_at
+    }
+
+    /// Returns whether the source is known to have lower offsets than this one.
+    pub(crate) fn starts_before(&self, offset: Offset) -> bool {
+        self.source_start
+            .is_some_and(|it| (0..offset.0).contains(&it))
     }
 
     pub(crate) fn progress(&self, replica: &Replica, now: i64) -> Progress {

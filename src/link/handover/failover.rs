@@ -24,6 +24,7 @@ pub(crate) struct Limits {
     pub(super) gap: Option<i64>,
     pub(super) source_end: i64,
     pub(super) source_epoch: i32,
+    pub(super) is_reversed: bool,
 }
 
 impl Limits {
@@ -33,6 +34,7 @@ impl Limits {
             gap: mirror.failover.as_ref()?.gap,
             source_end: reversal.map_or(0, |it| it.source_end),
             source_epoch: reversal.map_or(0, |it| it.source_epoch),
+            is_reversed: reversal.is_some(),
         })
     }
 
@@ -108,6 +110,7 @@ mod tests {
                 gap,
                 source_end,
                 source_epoch: 500,
+                is_reversed: false,
             }
             .complete(FailoverPlan {
                 mirrored_end: 80,
