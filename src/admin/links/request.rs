@@ -104,6 +104,8 @@ pub struct Outcome {
     pub warnings: Vec<String>,
     /// For a failover, the plans of each topic's available partitions.
     pub plans: BTreeMap<String, Vec<FailoverPlan>>,
+    /// For a failover, the topics that it leaves out because they are still becoming mirrors.
+    pub demoting: Vec<String>,
 }
 
 /// Returns the status of all links.

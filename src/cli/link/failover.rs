@@ -92,7 +92,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             "--apply would fail over {}.",
             counted(outcome.plans.len(), "topic")
         ),
-        (false, 0) => "The schema registry accepts new schemas.".to_owned(),
+        (false, 0) if schemas => "The schema registry accepts new schemas.".to_owned(),
         (false, count) => format!(
             "Failed over {}. Point their consumers at this cluster, and then their producers.",
             counted(count, "topic")
@@ -106,7 +106,14 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     outcome
         .plans
         .extend(done.map(|it| (it.topic.clone(), it.failover.clone())));
-    print(target, &heading, &outcome, consent.dry_run)
+    let printed = print(target, &heading, &outcome, consent.dry_run);
+    if outcome.demoting.is_empty() {
+        return printed;
+    }
+    Err(Failure::Rejected(format!(
+        "these topics are still becoming mirrors, so repeat this command once their open transactions have ended: {}",
+        outcome.demoting.join(", ")
+    )))
 }
 
 fn row(topic: &str, plans: &[FailoverPlan]) -> [String; 4] {

@@ -29,7 +29,16 @@ pub(super) async fn decide(
             "the gap must be from 0 to {GAP_MAX} offsets"
         )));
     }
-    let (mut topics, mut outcome) = select(environment, &link, &options.topics)?;
+    let (selected, _) = select(environment, &link, &options.topics)?;
+    // A demotion may wait for a transaction to time out, which must not delay the other topics.
+    let (demoting, mut topics): (Vec<_>, Vec<_>) = selected
+        .into_iter()
+        .partition(|it| it.mirror.phase() == MirrorPhase::Demoting);
+    let mut outcome = Outcome {
+        topics: topics.iter().map(|it| it.name.clone()).collect(),
+        demoting: demoting.into_iter().map(|it| it.name).collect(),
+        ..Default::default()
+    };
     topics.retain(MirroredTopic::follows_source);
     check_count(&topics)?;
     let failover = Some(Failover {
