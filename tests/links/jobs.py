@@ -84,7 +84,7 @@ def streams(clusters: Clusters) -> None:
     clusters.passed(f"Streams continues on Ottla with its state directory: {len(counts())} results, each once")
 
 
-def flink(clusters: Clusters) -> None:
+def flink(clusters: Clusters, fails_over: bool = False) -> None:
     source, target, lines = clusters.source, clusters.target, []
     classpath = programs.maven_project(programs.TESTS / "clients" / "flink")
     java = (*JAVA, f"-Djava.io.tmpdir={clusters.home}", "-cp", classpath, "ottla.Copy")
@@ -110,16 +110,34 @@ def flink(clusters: Clusters) -> None:
         feed(source, lines)
         expect_output(clusters, source, lines)
     wait_for_checkpoints()
+    mirrored = len(lines)
+    if fails_over:
+        clusters.wait_mirroring("in", "out")
+        clusters.sh("ottla link pause old")
+        # A restart ends the fetches that are under way.
+        for broker in clusters.ottla.brokers.values():
+            broker.kill()
+        clusters.ottla.start()
+        feed(source, lines)
+        expect_output(clusters, source, lines)
+        wait_for_checkpoints()
     job = clusters.applications.pop("flink")
     job.kill()
     job.wait()
     feed(source, lines)
     clusters.passed("Flink has stopped on Kafka, and has unread input")
 
-    clusters.wait_mirroring("in", "out")
-    clusters.verify()
-    clusters.promote()
-    clusters.kafka.kill()
+    if fails_over:
+        clusters.kafka.kill()
+        clusters.sh("ottla link failover old --all --apply --timeout 60")
+        # Without the gap, these records would get the offsets that the checkpoint has passed.
+        del lines[mirrored:]
+        feed(target, lines)
+    else:
+        clusters.wait_mirroring("in", "out")
+        clusters.verify()
+        clusters.promote()
+        clusters.kafka.kill()
     _, checkpoint = max(checkpoints().items())
     clusters.start_application("flink", *java, target.plaintext, directory.as_uri(), checkpoint.as_uri())
     feed(target, lines)
