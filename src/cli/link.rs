@@ -62,11 +62,16 @@ enum Command {
     /// Undo a promotion or a failover, if nothing has been written here since.
     ///
     /// Copies the group offsets back to the source, makes the topics mirrors again, and removes their
-    /// fences. The source profile's user must be allowed to commit offsets and delete ACLs.
+    /// fences. The source profile's user must be allowed to read the topics, commit offsets and delete ACLs.
     #[command(
         after_help = "Examples:\n  ottla link rollback old --all --source-profile admin.properties --apply"
     )]
-    Rollback(reverse::Args),
+    Rollback {
+        #[command(flatten)]
+        options: reverse::RollbackOptions,
+        #[command(flatten)]
+        args: reverse::Args,
+    },
     Resync(remove::ResyncArgs),
     Delete(remove::DeleteArgs),
 }
@@ -87,8 +92,10 @@ pub(crate) fn run(args: &Args) -> Exit {
             Command::Verify(args) => Box::pin(verify::run(args)).await,
             Command::Promote(args) => Box::pin(promote::run(args)).await,
             Command::Failover(args) => Box::pin(failover::run(args)).await,
-            Command::Reverse(args) => Box::pin(reverse::run(args, false)).await,
-            Command::Rollback(args) => Box::pin(reverse::run(args, true)).await,
+            Command::Reverse(args) => Box::pin(reverse::run(args, None)).await,
+            Command::Rollback { args, options } => {
+                Box::pin(reverse::run(args, Some(options))).await
+            }
             Command::Resync(args) => Box::pin(remove::resync(args)).await,
             Command::Delete(args) => Box::pin(remove::delete(args)).await,
         }

@@ -103,7 +103,7 @@ pub(crate) fn of_mirror(
         ));
     }
     let failover = mirror.failover.unwrap_or_default().partitions;
-    let reversed = mirror.reversal.unwrap_or_default().partitions;
+    let reversal = mirror.reversal.unwrap_or_default();
     MirrorStatus {
         topic: name,
         source_topic_id: TopicId(mirror.source_topic.try_into().unwrap_or_default()).to_string(),
@@ -112,9 +112,12 @@ pub(crate) fn of_mirror(
         is_incomplete: mirror.allows_incomplete
             || mirror.is_overcompacted
             || failover.iter().any(|it| it.is_incomplete),
+        keeps_local_offsets: mirror.keeps_local_offsets,
         is_source_reversed: mirror.is_source_reversed,
         failover,
-        unmirrored: reversed
+        separated_time_ms: reversal.separated_at,
+        unmirrored: reversal
+            .partitions
             .iter()
             .map(|it| it.unmirrored_from..it.end)
             .collect(),

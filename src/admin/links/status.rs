@@ -166,12 +166,16 @@ pub struct MirrorStatus {
     pub promoted_epoch: u64,
     /// Whether it was promoted although it may lack earlier records.
     pub is_incomplete: bool,
+    /// Whether its promotion allowed groups that did not get the source's offsets.
+    pub keeps_local_offsets: bool,
     /// Whether its source has become a mirror of it.
     pub is_source_reversed: bool,
     /// What each partition did, if the topic has failed over.
     pub failover: Vec<FailoverPlan>,
     /// If the topic was writable before, each partition's offsets that the source may lack.
     pub unmirrored: Vec<Range<i64>>,
+    /// If the topic was writable before, when it and its source stopped following each other.
+    pub separated_time_ms: i64,
 }
 
 impl MirrorStatus {

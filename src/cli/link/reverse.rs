@@ -10,6 +10,7 @@ use ottla_admin::consent::Consent;
 use ottla_admin::impact::counted;
 use ottla_admin::links::{Action, LinkStatus, MirrorState};
 use ottla_command::connect::Failure;
+pub(super) use rollback::RollbackOptions;
 
 use super::common::{Target, pattern, selection, warn};
 
@@ -40,15 +41,23 @@ pub(super) struct Args {
     target: Target,
 }
 
-pub(super) async fn run(args: &Args, is_rollback: bool) -> Result<(), Failure> {
+pub(super) async fn run(args: &Args, rollback: Option<&RollbackOptions>) -> Result<(), Failure> {
+    if args.export.as_ref().is_some_and(|it| it.as_os_str() == "-") {
+        return Err(Failure::Usage(
+            "--export needs a file, because it gets the only copy of the records".to_owned(),
+        ));
+    }
     let (consent, target) = (args.consent.with_apply(args.apply), &args.target);
     let patterns = selection(args.all, &args.topics);
-    let (verb, noun, action) = match is_rollback {
+    let (verb, noun, action) = match rollback.is_some() {
         true => ("roll back", "rollback", Action::Rollback(patterns)),
         false => ("reverse", "reversal", Action::Reverse(patterns)),
     };
     let mut client = consent.connect(&target.connect).await?;
-    let checked = target.change(&mut client, action.clone(), true).await?;
+    let mut checked = target.change(&mut client, action.clone(), true).await?;
+    if let Some(options) = rollback {
+        options.check_gaps(&target.status(&mut client).await?, &mut checked);
+    }
     target.refuse_if_blocked(verb, &checked, consent.dry_run)?;
     let mut source = target
         .source(&checked.source_cluster, &args.source_profile)
@@ -67,9 +76,11 @@ pub(super) async fn run(args: &Args, is_rollback: bool) -> Result<(), Failure> {
 
     // The link overwrites the local offsets as soon as the topics are mirrors.
     let mut warnings = Vec::new();
-    if is_rollback {
+    if let Some(options) = rollback {
         let link = target.status(&mut client).await?;
-        warnings = rollback::copy_offsets(&mut client, &mut source, &link, &checked.topics).await?;
+        warnings =
+            rollback::copy_offsets(&mut client, &mut source, &link, &checked.topics, options)
+                .await?;
     }
     let mut outcome = target.change(&mut client, action, false).await?;
     target.refuse_if_blocked(verb, &outcome, false)?;
@@ -101,7 +112,7 @@ pub(super) async fn run(args: &Args, is_rollback: bool) -> Result<(), Failure> {
             .change(&mut client, Action::Resync(names), false)
             .await?;
     }
-    if is_rollback {
+    if rollback.is_some() {
         rollback::remove_fences(&mut source, &outcome.topics).await?;
     }
 

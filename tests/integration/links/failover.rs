@@ -1,6 +1,7 @@
 //! Failing over, and the ways back.
 
 use super::*;
+use crate::support::transactional::{Identity, V2};
 
 const GAP: i64 = 1 << 30;
 
@@ -32,6 +33,18 @@ impl Pair {
             "link reverse new --all --apply --source-profile {}",
             profile.display()
         )
+    }
+
+    /// Starts a broker from a copy of the source's present disk.
+    fn copy_source(&mut self) -> Process {
+        self.source.kill();
+        let directory = self.profiles.path().to_str().unwrap();
+        let copy = Process::start_on_copy(
+            &self.source.data_dir(),
+            &[("LINKS_PROFILES_DIR", directory)],
+        );
+        self.source.kill_and_restart();
+        copy
     }
 
     /// Returns a command in the target that makes its topics mirrors again.
@@ -127,13 +140,7 @@ fn a_failover_skips_unmirrored_offsets_and_the_old_source_exports_them_before_it
 #[test]
 fn an_old_source_with_other_records_at_the_same_offsets_is_not_reversed_in_place() {
     let mut pair = Pair::start();
-    pair.source.kill();
-    let directory = pair.profiles.path().to_str().unwrap();
-    let restored = Process::start_on_copy(
-        &pair.source.data_dir(),
-        &[("LINKS_PROFILES_DIR", directory)],
-    );
-    pair.source.kill_and_restart();
+    let restored = pair.copy_source();
     feed(&pair.source, "produce orders", "mirrored\n");
     run(&pair.target, "link create old --topics .*");
     pair.await_equal();
@@ -165,10 +172,38 @@ fn a_rollback_advances_the_sources_groups_no_further_than_the_mirrored_end() {
         "group reset billing --topics orders --to end --apply",
     );
 
-    run(target, &pair.demote("rollback"));
-    assert_eq!(["billing", "ahead"].map(|it| committed(source, it)), [3, 4]);
+    run(
+        source,
+        "group reset unsynced --topics orders --to 1 --apply",
+    );
+    for group in ["unsynced", "new"] {
+        run(
+            target,
+            &format!("group reset {group} --topics orders --to end --apply"),
+        );
+    }
+
+    let rollback = |more| pair.demote("rollback") + more;
+    assert_fails(target, &rollback(""), 1, "lower them to at most [3]");
+    assert_fails(target, &rollback(" --export -"), 2, "needs a file");
+    run(
+        target,
+        &rollback(" --discard-gap --advance-groups billing,ahead"),
+    );
+    assert_eq!(
+        ["billing", "ahead", "unsynced", "new"].map(|it| committed(source, it)),
+        [3, 4, 1, 3]
+    );
     pair.await_equal();
     await_committed(target, "billing", 3);
+
+    run(target, "link promote old --all --apply --wait 120");
+    run(
+        target,
+        "group reset billing --topics orders --to end --apply",
+    );
+    run(target, &rollback(""));
+    assert_eq!(committed(source, "billing"), 5);
 }
 
 #[test]
@@ -208,4 +243,93 @@ fn a_failover_during_the_first_copy_leaves_no_group_without_an_offset_and_reuses
         )
         .contains("100001")
     );
+}
+
+#[test]
+fn a_rollback_advances_no_group_in_a_source_that_has_reused_offsets() {
+    let mut pair = Pair::start();
+    run(
+        &pair.source,
+        "group reset billing --topics orders --to 3 --apply",
+    );
+    let restored = pair.copy_source();
+    let Pair { source, target, .. } = &pair;
+    feed(source, "produce orders", "mirrored\n");
+    run(target, "link create old --topics .*");
+    pair.await_equal();
+    run(target, "link promote old --all --apply --wait 120");
+    run(
+        target,
+        "group reset billing --topics orders --to end --apply",
+    );
+
+    feed(&restored, "produce orders", "other\n");
+    pair.point_at(&restored, "");
+    pair.source.kill();
+    run(
+        &pair.target,
+        &format!(
+            "{} --export {}.jsonl",
+            pair.demote("rollback"),
+            pair.profile()
+        ),
+    );
+    assert_eq!(committed(&restored, "billing"), 3);
+}
+
+#[test]
+fn a_failback_exports_reused_offsets_that_were_trimmed_and_keeps_groups_in_range() {
+    let mut pair = Pair::start();
+    let restored = pair.copy_source();
+    let Pair { source, target, .. } = &pair;
+    feed(source, "produce orders", "mirrored\n");
+    run(target, "link create old --topics .*");
+    pair.await_equal();
+    run(target, "link failover old --all --apply");
+    run(target, "topic trim orders --before end");
+
+    feed(&restored, "produce orders", "reused\nnew\n");
+    run(&restored, "group reset late --topics orders --to 1 --apply");
+    let file = pair.profile() + ".jsonl";
+    run(&restored, &format!("{} --export {file}", pair.reverse()));
+    let saved = fs::read_to_string(file).unwrap();
+    assert!(
+        saved.lines().count() == 2 && saved.contains("reused"),
+        "{saved}"
+    );
+    run(&restored, "link promote new --all --apply --wait 120");
+    assert_eq!(committed(&restored, "late"), 4 + GAP);
+}
+
+#[test]
+fn a_topic_that_is_still_demoting_does_not_delay_the_failover_of_others() {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(source, "topic create open --partitions 1");
+    run(target, "link create old --topics .*");
+    pair.await_equal();
+    run(target, "link failover old --all --apply");
+    run(source, "topic trim orders --before 1");
+
+    let (mut client, mut producer) = (source.connect(), Identity::new("forgotten"));
+    client.ask(&producer.find_coordinator());
+    let given = eventually(
+        "a producer id",
+        || client.ask(&producer.init()),
+        |it| it.error_code == ErrorCode::NONE,
+    );
+    (producer.id, producer.epoch) = (given.producer_id, given.producer_epoch);
+    client.ask_in(V2.produce, &producer.produce("open", 0, "x"));
+    assert_fails(
+        source,
+        &(pair.reverse() + " --wait 1"),
+        3,
+        "is not complete",
+    );
+    await_output(source, "link describe new", "100%");
+
+    let failover = "link failover new --all --apply";
+    assert_fails(source, failover, 1, "transactions have ended: open");
+    assert_fails(source, failover, 1, "missed earlier records");
+    assert_eq!(source.connect().produce("orders", 0, 1, 1), 3 + 2 * GAP);
 }

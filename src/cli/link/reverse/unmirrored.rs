@@ -136,7 +136,10 @@ impl Export<'_> {
                     Some(other) => *other != record,
                     // The source may have removed a mirrored record by retention or compaction.
                     None => {
+                        // A cluster that has started from old disks uses offsets again.
+                        let is_later = record.timestamp > mirror.separated_time_ms;
                         unmirrored.contains(&record.offset)
+                            || is_later
                             || record.offset >= shared.end
                             || (record.offset >= shared.start && !is_compacted)
                     }
