@@ -152,6 +152,15 @@ impl LinkRegistry {
         }
     }
 
+    /// Gives a topic's new partitions a gap too, because its source may have had them.
+    pub(crate) fn repeat_failover(&mut self, topic: TopicId) {
+        if let Some(mirror) = self.mirrors.get_mut(&topic)
+            && mirror.failover.is_some()
+        {
+            mirror.set_phase(MirrorPhase::Promoting);
+        }
+    }
+
     pub(crate) fn remove_topic(&mut self, id: TopicId, name: &str) {
         if let Some(mirror) = self.mirrors.remove(&id)
             && matches!(

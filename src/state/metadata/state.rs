@@ -299,7 +299,13 @@ impl ClusterMetadata {
                 topic,
                 first,
                 partitions,
-            } => self.add_partitions(topic, first, partitions),
+            } => {
+                let is_added = self.add_partitions(topic, first, partitions);
+                if is_added {
+                    self.links.repeat_failover(topic);
+                }
+                is_added
+            }
             Record::ConfigSet {
                 resource,
                 name,
