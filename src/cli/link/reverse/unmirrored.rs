@@ -50,7 +50,7 @@ pub(super) async fn export(
     let Some((output, path)) = export.output.zip(path) else {
         return Ok(None);
     };
-    output.finish()?;
+    output.finish_new()?;
     Ok(Some(format!(
         "{} has the only copy of {}",
         path.display(),

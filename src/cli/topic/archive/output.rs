@@ -76,6 +76,15 @@ impl Output {
             .map_err(|error| failure(self.name.as_deref(), error))
     }
 
+    /// Like [`Self::finish`], but fails if the file exists by now.
+    pub(crate) fn finish_new(self) -> Result<(), Failure> {
+        if let Some(partial) = &self.partial {
+            File::create_new(&partial.destination)
+                .map_err(|it| failure(self.name.as_deref(), it))?;
+        }
+        self.finish()
+    }
+
     pub(crate) fn finish(self) -> Result<(), Failure> {
         let Self {
             name,
@@ -149,5 +158,21 @@ fn failure(name: Option<&str>, error: io::Error) -> Failure {
             problem: error.to_string(),
         },
         None => Failure::lost_product(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_second_of_two_new_files_with_one_name_fails() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("export");
+        let [mut first, second] = [(); 2].map(|()| Output::open(Some(&path)).unwrap());
+        first.write(b"first").unwrap();
+        first.finish_new().unwrap();
+        assert!(second.finish_new().is_err());
+        assert_eq!(fs::read(path).unwrap(), b"first");
     }
 }
