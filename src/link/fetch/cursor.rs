@@ -106,6 +106,11 @@ impl Cursor {
         }
     }
 
+    /// Returns whether the source ends just before the batch to compare, which is no error for it.
+    pub(super) fn is_beyond(&self, fetched: &Fetched) -> bool {
+        self.overlap.is_some() && fetched.records.is_empty() && fetched.high_watermark < self.end
+    }
+
     /// Handles OFFSET_OUT_OF_RANGE, given the source's log start offset and high watermark.
     pub(super) fn reposition(&mut self, start: i64, end: i64) -> Result<(), Fault> {
         if !(0..=end).contains(&start) {

@@ -316,6 +316,7 @@ impl Session<'_> {
                     .all(|it| it < 0);
             bytes += fetched.records.len();
             match code {
+                ErrorCode::NONE if cursor.is_beyond(&fetched) => out_of_range.push(id),
                 ErrorCode::NONE => {
                     let outcome = cursor.accept(&fetched).map(|()| fetched.high_watermark);
                     self.finish_round(id, outcome);
