@@ -7,7 +7,7 @@ use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 
 use crate::environment::{Environment, SOURCE_TIMEOUT};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, refuse_any};
 
 #[derive(Default)]
 pub(crate) struct SourceLinks(Vec<LinkStatus>);
@@ -49,6 +49,25 @@ impl SourceLinks {
     ) -> Option<(&LinkStatus, &MirrorStatus)> {
         self.back_to(environment)
             .find_map(|it| Some((it, it.mirror(topic)?)))
+    }
+
+    /// Fails if the source in turn mirrors one of these mirrors, as after a reversal and a rollback
+    /// at once. Each cluster demotes before it asks, so at least one of them finds out.
+    pub(crate) fn check_not_circular(
+        &self,
+        environment: &Environment,
+        mirrors: &[String],
+    ) -> Result<()> {
+        let circular = mirrors
+            .iter()
+            .filter(|it| self.copy_of(environment, it).is_some() && self.is_mirror(it));
+        refuse_any(
+            circular
+                .map(|it| {
+                    format!("topic {it} is a mirror in both clusters: run `ottla link failover` for it in the cluster that clients should use, and then `ottla link reverse` in the other")
+                })
+                .collect(),
+        )
     }
 
     /// Returns whether the source's topic is an unpromoted mirror.

@@ -57,6 +57,7 @@ pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
         },
         mirrors: mirrors.collect(),
         retired: link.retired.clone(),
+        shares_schemas: link.shares_schemas,
         may_share_producer_ids: environment.may_share_producer_ids(&link.name),
         first_producer_id: environment.read(|it| it.links().first_producer_id().0),
         syncs: syncs.unwrap_or_else(|| [("controller".to_owned(), unknown)].into()),

@@ -224,6 +224,8 @@ pub struct LinkStatus {
     pub retired: Vec<String>,
     /// Whether the source's producers may have the same ids as this cluster's.
     pub may_share_producer_ids: bool,
+    /// Whether it syncs schemas, or did until the registry was promoted.
+    pub shares_schemas: bool,
     /// The lowest producer id that this cluster still issues.
     pub first_producer_id: i64,
     /// Its tasks by name.

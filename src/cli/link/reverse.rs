@@ -82,7 +82,7 @@ pub(super) async fn run(args: &Args, rollback: Option<&RollbackOptions>) -> Resu
             rollback::copy_offsets(&mut client, &mut source, &link, &checked.topics, options)
                 .await?;
     }
-    let mut outcome = target.change(&mut client, action, false).await?;
+    let mut outcome = target.change(&mut client, action.clone(), false).await?;
     target.refuse_if_blocked(verb, &outcome, false)?;
 
     let is_compared = |link: &LinkStatus| {
@@ -93,6 +93,8 @@ pub(super) async fn run(args: &Args, rollback: Option<&RollbackOptions>) -> Resu
     let mut link = target
         .follow(&mut client, (noun, &outcome.topics), args.wait, is_compared)
         .await?;
+    // The other cluster may have demoted its topics at the same time.
+    target.change(&mut client, action, true).await?;
     let (diverged, kept): (Vec<_>, _) = link
         .mirrors
         .into_iter()

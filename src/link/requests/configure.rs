@@ -31,6 +31,7 @@ pub(super) fn with_settings(mut link: Link, settings: Settings) -> Result<Link> 
         syncs_configs: settings.sync_configs.unwrap_or(link.syncs_configs),
         syncs_offsets: settings.sync_offsets.unwrap_or(link.syncs_offsets),
         syncs_acls: settings.sync_acls.unwrap_or(link.syncs_acls),
+        shares_schemas: settings.sync_schemas.unwrap_or(link.shares_schemas),
         ..link
     };
     for patterns in [&link.topics, &link.excluded, &link.groups] {

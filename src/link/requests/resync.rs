@@ -10,6 +10,7 @@ use super::decision::{Decision, check_running};
 use crate::environment::{Environment, selector};
 use crate::error::{Error, Result, refuse_any};
 use crate::source::SourceTopics;
+use crate::source_links::SourceLinks;
 use crate::sync::{local_offsets, topics};
 
 pub(super) async fn decide(
@@ -33,6 +34,9 @@ pub(super) async fn decide(
     }
     let mut client = environment.connect(&link).await?;
     let source = SourceTopics::of(&mut client, &mirrors).await?;
+    SourceLinks::read(&mut client)
+        .await?
+        .check_not_circular(environment, &names)?;
     let is_selected = selector(&link)?;
     let lost = names.iter().filter(|name| {
         !is_selected(name)

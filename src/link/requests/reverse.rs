@@ -218,9 +218,25 @@ fn reversed_link(
     with_settings(
         Link {
             has_distinct_producer_ids: !forward.may_share_producer_ids,
+            shares_schemas: forward.shares_schemas && (is_new || link.shares_schemas),
             ..link
         },
         settings,
+    )
+}
+
+fn check_not_circular(
+    environment: &Environment,
+    link: &Link,
+    links: &SourceLinks,
+    wanted: &Patterns,
+) -> Result<()> {
+    let mirrors = environment.mirrors(&link.name, |it| {
+        it.follows_source() && wanted.matches(&it.name)
+    });
+    links.check_not_circular(
+        environment,
+        &Vec::from_iter(mirrors.into_iter().map(|it| it.name)),
     )
 }
 
@@ -243,6 +259,7 @@ pub(super) async fn reverse(
     // Read first, so that a topic that is re-created meanwhile has no promoted mirror.
     let source = SourceTopics::all(&mut client).await?;
     let links = SourceLinks::read(&mut client).await?;
+    check_not_circular(environment, &link, &links, &wanted)?;
     let is_wanted = |it: &&MirrorStatus| {
         wanted.matches(&it.topic)
             && matches!(
@@ -350,6 +367,13 @@ async fn resume_schemas(
     has_registry: bool,
     outcome: &mut Outcome,
 ) -> Result<()> {
+    if has_registry && !link.shares_schemas {
+        let warning = "schemas are not synced, because --sync-schemas was false";
+        outcome
+            .warnings
+            .extend((link.schemas() == SchemaSync::Off).then(|| warning.to_owned()));
+        return Ok(());
+    }
     if has_registry {
         let ids = Box::pin(schemas::check(environment, link, true)).await?;
         link.set_schemas(SchemaSync::On);
@@ -393,6 +417,12 @@ pub(super) async fn roll_back(
         SourceTopics::of(&mut client, &topics).await?,
         SourceLinks::read(&mut client).await?,
     );
+    check_not_circular(
+        environment,
+        &link,
+        &links,
+        &Patterns::new(&patterns).map_err(Error::invalid)?,
+    )?;
     if environment
         .mirrors(&link.name, |it| !it.follows_source())
         .len()

@@ -57,6 +57,9 @@ pub struct Link {
     /// Whether the source's producers are known to have other ids than this cluster's.
     #[prost(bool, tag = "13")]
     pub has_distinct_producer_ids: bool,
+    /// Whether the operator wants both registries to be equal. It outlasts the registry's promotion.
+    #[prost(bool, tag = "14")]
+    pub shares_schemas: bool,
 }
 
 /// The state of a link's schema sync.

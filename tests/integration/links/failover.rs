@@ -333,3 +333,74 @@ fn a_topic_that_is_still_demoting_does_not_delay_the_failover_of_others() {
     assert_fails(source, failover, 1, "missed earlier records");
     assert_eq!(source.connect().produce("orders", 0, 1, 1), 3 + 2 * GAP);
 }
+
+#[test]
+fn a_partition_that_is_added_after_a_failover_starts_with_a_gap() {
+    let pair = Pair::start();
+    let target = &pair.target;
+    run(target, "link create old --topics .*");
+    pair.await_equal();
+    run(target, "link failover old --all --apply");
+    run(target, "topic add-partitions orders --add 1");
+    assert_eq!(target.connect().produce("orders", 0, 1, 1), 3 + GAP);
+    feed(target, "produce orders --partition 1", "x\ny\n");
+    assert_eq!(
+        run(target, "consume orders --partition 1 --offset 1 --exit"),
+        "x\ny\n"
+    );
+}
+
+#[test]
+fn a_rollback_exports_the_sources_lost_tail_and_leaves_unsynced_schemas_alone() {
+    let mut pair = Pair::start();
+    let restored = pair.copy_source();
+    let Pair { source, target, .. } = &pair;
+    feed(source, "produce orders", "lost\n");
+    feed(target, "schema register own --type avro", "\"int\"");
+    run(target, "link create old --topics .* --sync-schemas false");
+    pair.await_equal();
+    run(target, "link failover old --all --apply --gap 0");
+
+    pair.point_at(
+        &restored,
+        &format!(
+            "schema.registry.url=http://{}",
+            source.port("registry").unwrap()
+        ),
+    );
+    pair.target.kill_and_restart();
+    let file = pair.profile() + ".jsonl";
+    run(
+        &pair.target,
+        &format!("{} --export {file}", pair.demote("rollback")),
+    );
+    assert!(fs::read_to_string(file).unwrap().contains("lost"));
+}
+
+#[test]
+fn topics_that_mirror_each_other_keep_their_records_until_one_fails_over() {
+    let mut pair = Pair::start();
+    let earlier = pair.copy_source();
+    let Pair { source, target, .. } = &pair;
+    run(target, "link create old --topics .*");
+    pair.await_equal();
+    run(target, "link failover old --all --apply --gap 0");
+    run(source, &pair.reverse());
+    // As if both commands ran at once, the rollback sees the source before its reversal.
+    pair.point_at(&earlier, "");
+    run(target, &pair.demote("rollback"));
+    pair.point_at(source, "");
+
+    for line in [&pair.reverse(), "link resync new --topics orders --apply"] {
+        assert_fails(source, line, 1, "a mirror in both clusters");
+    }
+    assert_fails(
+        target,
+        &pair.demote("rollback"),
+        1,
+        "a mirror in both clusters",
+    );
+    run(target, "link failover old --all --apply");
+    run(source, &pair.reverse());
+    assert_eq!(values(source, "orders"), "a\nb\nc\n");
+}

@@ -46,7 +46,7 @@ impl RollbackOptions {
             {
                 let ends = Vec::from_iter((0..).map_while(|it| mirror.complete_until(it)));
                 outcome.blockers.push(format!(
-                    "topic {}: an application that has stored its own positions since the failover would skip records; lower them to at most {ends:?}, by partition, and pass --discard-gap, or use `ottla link reverse` in an Ottla source",
+                    "topic {}: an application that has stored its own positions since the failover would skip records; lower them to at most {ends:?}, by partition, or to the source's end if that is lower, and pass --discard-gap, or use `ottla link reverse` in an Ottla source",
                     mirror.topic
                 ));
             }
@@ -75,7 +75,8 @@ async fn shared_offsets(
 ) -> Result<Vec<Range<i64>>, Verdict> {
     let ours = client.topic(&mirror.topic, false).await?;
     let theirs = source.topic(&mirror.topic, false).await?;
-    let partitions = Vec::from_iter((0..).take(mirror.promoted_at.len()));
+    let partitions =
+        Vec::from_iter((0..).take(mirror.promoted_at.len().min(theirs.partitions.len())));
     source.set_reads_committed(true);
     let our_starts = client
         .list_offsets(&ours, &partitions, OffsetSpec::Start)
