@@ -77,14 +77,13 @@ impl Leader<'_> {
         let limits = Limits {
             bytes: config.retention_bytes.map(i64::unsigned_abs),
             oldest,
-            kept_from: self
-                .replica
-                .hold_for_failover(held, Timestamp(self.now()), oldest),
+            kept_from: held,
         };
         let (state, before) = self.state();
         let Some(NewLogStart { log_start, by }) = self
             .retention_due(self.view(state.manifest), before, limits)
             .await?
+            .and_then(|due| self.replica.hold_for_failover(due, Timestamp(self.now())))
         else {
             return Ok(());
         };

@@ -53,6 +53,12 @@ impl DiskFull {
         }
     }
 
+    /// Returns whether writes have been rejected since the disk last recovered.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.is_short.load(Ordering::Relaxed)
+    }
+
     /// Records that a write succeeded in reserving space.
     pub fn granted(&self) {
         if self.is_short.load(Ordering::Relaxed)

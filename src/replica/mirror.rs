@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use ottla_base::ids::{Offset, ProducerId, Term, Timestamp};
-use ottla_state::links::FailoverPlan;
+use ottla_log::retention::NewLogStart;
 use ottla_state::mirror::MirrorState;
 use ottla_state::producer_state::ProducerError;
 use tokio::sync::oneshot;
@@ -13,13 +13,6 @@ use crate::submission::{MirrorGuard, MirrorWrite, Request, Submission, SubmitErr
 
 /// The time that groups get to start after a failover. They may resume at the log start offset.
 const FAILOVER_GRACE_MS: i64 = 3_600_000;
-
-/// Returns the offset from which a failover holds back retention by time.
-fn held_from(plan: &FailoverPlan, now: Timestamp, oldest: Option<Timestamp>) -> Option<Offset> {
-    let is_recent = now.0 - plan.time_ms < FAILOVER_GRACE_MS;
-    let offset = if is_recent { 0 } else { plan.mirrored_end };
-    (oldest <= Some(Timestamp(plan.time_ms))).then_some(Offset(offset))
-}
 
 impl Replica {
     /// Makes the replica refuse clients' writes until it has applied a promotion. Must be called
@@ -59,20 +52,19 @@ impl Replica {
         term > 0 && self.term() == Some(Term(term))
     }
 
-    /// Lowers `kept_from` after a failover that is not older than `oldest`. A consumer whose offset is
-    /// deleted would be reset to the end, and skip the records after the gap.
+    /// Returns what is left of retention's decision after a failover (decision 44).
     #[must_use]
-    pub fn hold_for_failover(
-        &self,
-        kept_from: Option<Offset>,
-        now: Timestamp,
-        oldest: Option<Timestamp>,
-    ) -> Option<Offset> {
-        let machine = self.machine.lock();
-        let held = machine
-            .mirror()
-            .and_then(|it| held_from(it.failover.as_ref()?, now, oldest));
-        held.into_iter().chain(kept_from).min()
+    pub fn hold_for_failover(&self, due: NewLogStart, now: Timestamp) -> Option<NewLogStart> {
+        let config = self.config();
+        let retention_ms = config
+            .retention_ms
+            .filter(|it| *it >= 0)
+            .unwrap_or(i64::MAX);
+        let is_urgent = config.retention_bytes == Some(0) || self.flusher.room.is_full();
+        let recent = (!is_urgent).then(|| now.0 - retention_ms.min(FAILOVER_GRACE_MS));
+        let log_start = self.mirror_state().retained_from(due.log_start, recent);
+        (log_start == due.log_start || log_start > self.watermarks().log_start)
+            .then_some(NewLogStart { log_start, ..due })
     }
 
     pub(super) fn promotion(&self) -> Option<(Term, Offset)> {
@@ -108,23 +100,5 @@ impl Replica {
         self.enqueue(Request::Mirrored(Box::new((guard, write)), done))
             .await;
         async { outcome.await.unwrap_or(Err(SubmitError::Unknown)) }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_failover_holds_the_whole_log_at_first_and_its_gap_for_the_retention_time() {
-        const DAY: i64 = 86_400_000;
-        let plan = FailoverPlan {
-            time_ms: DAY,
-            mirrored_end: 80,
-            ..Default::default()
-        };
-        let held = [1, FAILOVER_GRACE_MS, DAY + 1]
-            .map(|age| held_from(&plan, Timestamp(DAY + age), Some(Timestamp(age))));
-        assert_eq!(held, [Some(Offset(0)), Some(Offset(80)), None]);
     }
 }

@@ -554,7 +554,6 @@ impl Replica {
         let bytes = bytes.map(|bytes| bytes.max(u64::from(!may_empty)));
         let ms = config.retention_ms.filter(|ms| by_time && *ms >= 0);
         let oldest = ms.map(|ms| Timestamp(now.0.saturating_sub(ms)));
-        let kept_from = self.hold_for_failover(kept_from, now, oldest);
         let is_old = |segment: &SegmentInfo| {
             let oldest =
                 oldest.filter(|_| kept_from.is_none_or(|kept| segment.next_offset <= kept));
@@ -567,6 +566,7 @@ impl Replica {
             bytes,
             is_old,
         )
+        .map(|due| self.hold_for_failover(due?, now))
     }
 
     /// Rolls the active segment so that it can be deleted, if the log start offset or the local start

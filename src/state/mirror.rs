@@ -8,6 +8,9 @@ use crate::extensions::read_extensions;
 use crate::links::{FailoverPlan, ProducerIdRange};
 use crate::state_codec::{Reader, StateError, Writer};
 
+/// So many offsets without records are the gap of another cluster's failover.
+const MIRRORED_GAP_MIN: i64 = 1 << 20;
+
 /// What a partition knows about its source, and how far its promotion has come.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct MirrorState {
@@ -55,6 +58,9 @@ pub struct MirrorState {
     /// How the partition fails over, once that has begun.
     #[prost(message, optional, boxed, tag = "15")]
     pub failover: Option<Box<FailoverPlan>>,
+    /// The offset after the last record that precedes the promotion.
+    #[prost(int64, tag = "16")]
+    pub records_end: i64,
 }
 
 /// Recognizes a batch when it is fetched again.
@@ -220,10 +226,24 @@ impl MirrorState {
         }
     }
 
+    /// Lowers a log start offset that would reset consumers, and so make them skip new records. A gap
+    /// is deleted only with a record that follows it, and so is the older log if the failover is
+    /// later than `recent`.
+    #[must_use]
+    pub fn retained_from(&self, due: Offset, recent: Option<i64>) -> Offset {
+        match (self.promotion().filter(|it| due <= it.1), &self.failover) {
+            (None, _) => due,
+            (Some((_, end)), None) if end.0 - self.records_end < MIRRORED_GAP_MIN => due,
+            (_, Some(plan)) if recent.is_some_and(|it| it < plan.time_ms) => Offset(0),
+            _ => due.min(Offset(self.records_end)),
+        }
+    }
+
     pub(crate) fn apply_batch(&mut self, header: &BatchHeader) {
         self.last_epoch = self.next_epoch;
         if header.record_count > 0 && !header.is_control() {
             self.last_batch = Some(header.into());
+            self.records_end = header.next_offset();
         }
     }
 
@@ -257,6 +277,35 @@ impl MirrorState {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn retention_deletes_a_gap_only_with_a_record_that_follows_it() {
+        const END: i64 = 1 << 30;
+        for (failed_over_at, records_end, retained) in [
+            (Some(101), 80, [0, 0, END + 1]),
+            (Some(100), 80, [40, 80, END + 1]),
+            (None, 80, [40, 80, END + 1]),
+            (None, END - 1, [40, END, END + 1]),
+        ] {
+            let plan = |time_ms| {
+                Box::new(FailoverPlan {
+                    time_ms,
+                    ..Default::default()
+                })
+            };
+            let state = MirrorState {
+                promoted_term: 1,
+                promoted_offset: END,
+                records_end,
+                failover: failed_over_at.map(plan),
+                ..Default::default()
+            };
+            assert_eq!(
+                [40, END, END + 1].map(|it| state.retained_from(Offset(it), Some(100)).0),
+                retained
+            );
+        }
+    }
 
     #[test]
     fn delayed_commands_of_earlier_attempts_are_refused() {

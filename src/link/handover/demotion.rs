@@ -29,6 +29,13 @@ impl Separation {
             replica.config(),
             marks.high_watermark.0,
         );
+        let before = replica.mirror_state();
+        let is_unwritten = before.promotion().is_some_and(|it| it.1.0 == end);
+        state.records_end = if is_unwritten {
+            before.records_end
+        } else {
+            end
+        };
         state.caught_up_at = Some(self.at);
         state.tombstones_ms = config
             .compact
