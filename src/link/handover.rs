@@ -6,6 +6,7 @@ pub(crate) mod failover;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use ottla_admin::links::MirrorState;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{Offset, PartitionId, PartitionIndex, Term, TopicId};
 use ottla_controller::leadership::AT_ONCE;
@@ -195,14 +196,17 @@ impl Leader<'_> {
             return *plan;
         }
         let runtime = self.environment.runtime(self.link);
-        let seen = runtime.tracker.update(self.replica.id(), |it| {
-            (
-                it.settle(),
-                it.source_end,
-                it.starts_before(marks.log_start),
-            )
-        });
-        let (caught_up_at, source_end, starts_late) = seen.unwrap_or_default();
+        let seen = runtime
+            .tracker
+            .update(self.replica.id(), |it| {
+                it.settle();
+                it.clone()
+            })
+            .unwrap_or_default();
+        let lacks_records = (limits.is_reversed && seen.starts_before(marks.log_start))
+            || seen
+                .fault
+                .is_some_and(|it| it.0.state == MirrorState::SourceDeleted);
         let (now, end) = (self.environment.now(), marks.high_watermark.0);
         let known = FailoverPlan {
             partition: self.replica.id().partition.0,
@@ -211,13 +215,14 @@ impl Leader<'_> {
             mirrored_end: end,
             gap_end: end,
             term: marks.term.map_or(0, |it| it.0),
-            lag_offsets: (source_end.unwrap_or(0).max(stored.source_end) - end).max(0),
-            lag_ms: caught_up_at
+            lag_offsets: (seen.source_end.unwrap_or(0).max(stored.source_end) - end).max(0),
+            lag_ms: seen
+                .caught_up_at
                 .max(stored.caught_up_at)
                 .map(|at| (now - at).max(0)),
             is_incomplete: stored.divergence.is_some()
                 || incompleteness(&stored).is_some()
-                || (limits.is_reversed && starts_late),
+                || lacks_records,
             aborted: failover::open_transactions(&self.replica.machine().lock()),
         };
         let omitted = self.environment.has_flaw(Flaw::LinkGapOmitted).then_some(0);

@@ -94,7 +94,7 @@ pub(crate) fn of_mirror(
     show_phase(&mut progress, mirror.phase(), link.is_paused);
     if mirror.late_offsets > 0 && mirror.failover.is_some() {
         progress.problem = Some(format!(
-            "the source has {} offsets that were never mirrored; stop its producers, and save those records (in Ottla, with `ottla link reverse`)",
+            "the source has at least {} offsets that were never mirrored; stop its producers, and save those records (in Ottla, with `ottla link reverse`)",
             mirror.late_offsets
         ));
     } else if mirror.late_offsets > 0 {

@@ -141,7 +141,9 @@ fn print(target: &Target, heading: &str, outcome: &Outcome, dry_run: bool) -> Re
     if outcome.plans.is_empty() {
         return Ok(());
     }
-    print_text("What the source accepted during the time under BEHIND may be missing here.\n\n")?;
+    print_text(
+        "The UNMIRRORED offsets are missing here, as may be what the source accepted in the time under BEHIND.\n\n",
+    )?;
     let rows = Vec::from_iter(outcome.plans.iter().map(|(topic, plans)| row(topic, plans)));
     print_table(["TOPIC", "UNMIRRORED", "BEHIND", "ABORTED"], &rows)?;
     for (topic, plans) in &outcome.plans {

@@ -1,6 +1,6 @@
 //! Decides a failover. Nothing here contacts the source.
 
-use ottla_admin::links::{FailoverOptions, Outcome};
+use ottla_admin::links::{FailoverOptions, MirrorState, Outcome};
 use ottla_base::ids::ProducerId;
 use ottla_command::times::format_span;
 use ottla_state::links::{Failover, Link, LinkChange, Mirror, MirrorPhase, SchemaSync};
@@ -151,8 +151,17 @@ async fn warnings(
             "the schema registry stays read-only without --schemas",
         ),
     ];
-    let syncs = status::of(environment, link).await.syncs.into_iter();
-    let syncs = syncs.flat_map(|(task, it)| {
+    let status = status::of(environment, link).await;
+    let stopped = outcome.topics.iter().filter_map(|topic| {
+        let progress = &status.mirror(topic)?.progress;
+        let why = progress
+            .problem
+            .as_ref()
+            .filter(|_| progress.state >= MirrorState::Failed)?;
+        Some(format!("the mirror of topic {topic} had stopped: {why}"))
+    });
+    let stopped = abridged(stopped.collect());
+    let syncs = status.syncs.into_iter().flat_map(|(task, it)| {
         let age = format_span(it.age_ms);
         let problem = it
             .problem
@@ -163,6 +172,7 @@ async fn warnings(
         .iter()
         .filter(|it| it.0)
         .map(|it| it.1.to_owned())
+        .chain(stopped)
         .chain(syncs)
         .collect()
 }
