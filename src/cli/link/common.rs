@@ -40,13 +40,18 @@ pub(super) fn pattern(text: &str) -> Result<String, String> {
     Patterns::new(std::slice::from_ref(&text)).map(|_| text)
 }
 
-/// Returns the patterns of `--all` or `--topics`.
+/// Returns the patterns of `--all` or `--topics`. Plain alternatives are split, so that each must match.
 pub(super) fn selection(all: bool, topics: &[String]) -> Vec<String> {
-    if all {
-        vec![".*".to_owned()]
-    } else {
-        topics.to_vec()
-    }
+    let parts = topics
+        .iter()
+        .flat_map(|it| match it.contains(['(', '[', '\\']) {
+            true => vec![it.as_str()],
+            false => it.split('|').collect(),
+        });
+    parts
+        .chain(all.then_some(".*"))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns whether all mirrors accept writes, and with `schemas` also the registry.
