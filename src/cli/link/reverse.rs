@@ -1,5 +1,6 @@
 //! `ottla link reverse` and `ottla link rollback`, which make writable topics mirrors.
 
+mod retention;
 mod rollback;
 mod unmirrored;
 
@@ -62,6 +63,8 @@ pub(super) async fn run(args: &Args, rollback: Option<&RollbackOptions>) -> Resu
     let mut source = target
         .source(&checked.source_cluster, &args.source_profile)
         .await?;
+    retention::check(&mut client, &mut source, &mut checked).await?;
+    target.refuse_if_blocked(verb, &checked, consent.dry_run)?;
     if consent.dry_run {
         return target.print(&format!("Ready to {verb} with --apply:"), &checked, true);
     }

@@ -404,3 +404,41 @@ fn topics_that_mirror_each_other_keep_their_records_until_one_fails_over() {
     run(source, &pair.reverse());
     assert_eq!(values(source, "orders"), "a\nb\nc\n");
 }
+
+#[test]
+fn retention_keeps_an_idle_gap_and_a_reversal_does_not_inherit_it_unasked() {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(source, "topic create gone --partitions 1");
+    run(target, "link create old --topics .*");
+    pair.await_equal();
+    run(source, "topic delete gone");
+    await_output(target, "link describe old", "source-deleted");
+    assert_fails(
+        target,
+        "link failover old --topics gone",
+        0,
+        "topic gone had stopped",
+    );
+    assert_fails(
+        target,
+        "link failover old --topics orders,typo",
+        4,
+        "'typo'",
+    );
+    run(target, "link failover old --topics orders --apply");
+
+    run(target, "topic alter orders --set retention.bytes=0");
+    eventually(
+        "the records are deleted",
+        || values(target, "orders"),
+        String::is_empty,
+    );
+    assert_fails(source, &pair.reverse(), 1, "set retention.bytes=0 here too");
+    assert_eq!(values(source, "orders"), "a\nb\nc\n");
+    let described = run(target, "topic describe orders --format json").replace(' ', "");
+    assert!(
+        described.contains(r#""log_start_offset":3,"#),
+        "{described}"
+    );
+}
