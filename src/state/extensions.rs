@@ -1,4 +1,4 @@
-//! Encodes new state with Protocol Buffers, so that a feature needs a field here and no new
+//! Encodes new state with Protocol Buffers, so that a feature needs a field and no new
 //! snapshot version.
 //!
 //! A snapshot is the hand-written encoding of the existing state, followed by a protobuf message. A
@@ -8,23 +8,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::queues::StoredQueue;
 use crate::state_codec::{Reader, StateError, Writer};
-
-/// The state of a partition that is encoded with Protocol Buffers. Never reuse a field number, and
-/// use `BTreeMap` for maps, so that equal states give equal bytes.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct PartitionExtensions {
-    /// The delivery state of the share groups. Requires cluster version 7.
-    #[prost(message, repeated, tag = "1")]
-    pub(crate) queues: Vec<StoredQueue>,
-    /// The encoded state of the archive. Requires cluster version 9.
-    #[prost(bytes = "vec", tag = "2")]
-    pub(crate) archive: Vec<u8>,
-    /// The state of a mirror. Requires cluster version 16.
-    #[prost(bytes = "vec", optional, tag = "3")]
-    pub(crate) mirror: Option<Vec<u8>>,
-}
 
 /// Appends `extensions` to a snapshot, which must end here.
 pub(crate) fn finish_snapshot(mut out: Writer, extensions: &impl Message) -> Bytes {
@@ -75,7 +59,7 @@ mod tests {
             read_extensions(Reader::new(&snapshot)),
             Ok(Later { offset: 7 })
         );
-        let older = read_extensions::<PartitionExtensions>(Reader::new(&snapshot));
+        let older = read_extensions::<()>(Reader::new(&snapshot));
         assert!(matches!(older, Err(StateError::Newer { .. })), "{older:?}");
     }
 }

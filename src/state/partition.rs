@@ -18,14 +18,29 @@ use crate::archive::{
 use crate::compaction::{
     CompactionState, read_compaction_pass, read_completed_pass, write_compaction_pass,
 };
-use crate::extensions::{PartitionExtensions, finish_snapshot, read_extensions};
+use crate::extensions::{finish_snapshot, read_extensions};
 use crate::last_values::LastValues;
 use crate::mirror::{MirrorCommand, MirrorState};
 use crate::producer_state::{ExpiredProducer, ProducerState};
-use crate::queues::{QueueCommand, QueueStates};
+use crate::queues::{QueueCommand, QueueStates, StoredQueue};
 use crate::state_codec::{Reader, StateError, Writer};
 use crate::transaction_state::{TransactionOffsets, TransactionState};
 use crate::{CommittedEntry, MachineError, Payload, StateMachine};
+
+/// The state of a partition that is encoded with Protocol Buffers. Never reuse a field number, and
+/// use `BTreeMap` for maps, so that equal states give equal bytes.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+struct PartitionExtensions {
+    /// The delivery state of the share groups. Requires cluster version 7.
+    #[prost(message, repeated, tag = "1")]
+    queues: Vec<StoredQueue>,
+    /// The encoded state of the archive. Requires cluster version 9.
+    #[prost(bytes = "vec", tag = "2")]
+    archive: Vec<u8>,
+    /// The state of a mirror. Requires cluster version 16.
+    #[prost(bytes = "vec", optional, tag = "3")]
+    mirror: Option<Vec<u8>>,
+}
 
 const SNAPSHOT_VERSION: u8 = 1;
 /// The snapshot version for coordinator partitions, which adds the latest value of each key.
