@@ -6,7 +6,6 @@ use std::pin::{Pin, pin};
 use std::sync::{Once, OnceLock};
 use std::time::Duration;
 
-use clap::ValueEnum;
 use ottla_base::printable::{shown, shown_lines};
 use ottla_client::{Client, ClientError};
 use ottla_config::lenient;
@@ -17,6 +16,7 @@ use crate::exit::Exit;
 pub use crate::failure::Failure;
 use crate::login::{Login, Profile, ProfileName, Profiles};
 use crate::source::{self, BROKERS, PASSWORD, Source};
+pub use crate::value::Format;
 use crate::{config_value, notice, quantity};
 
 /// The default time to wait for a broker's response.
@@ -224,16 +224,6 @@ async fn cluster_id(client: &mut Client) -> Result<String, Failure> {
     let id = client.metadata(Some(&[]), false).await?.cluster_id;
     id.map(|id| id.to_string())
         .ok_or_else(|| Failure::Rejected("the broker reports no cluster id".to_owned()))
-}
-
-/// The output format of a command.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum Format {
-    /// Human-readable output.
-    #[default]
-    Table,
-    /// Machine-readable output with stable keys.
-    Json,
 }
 
 /// Runs a subcommand to completion and prints its error, if any, to stderr.

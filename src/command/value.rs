@@ -16,8 +16,17 @@ pub use ottla_base::printable::shown;
 use ottla_config::lenient;
 use ottla_state::metadata::{ErrorKind, names};
 
-use crate::connect::Format;
 use crate::escape::unescape;
+
+/// The output format of a command.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    /// Human-readable output.
+    #[default]
+    Table,
+    /// Machine-readable output with stable keys.
+    Json,
+}
 
 /// Enables lenient value parsing for an argument.
 pub fn with_lenient_parsing(argument: Arg) -> Arg {

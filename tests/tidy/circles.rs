@@ -16,9 +16,27 @@ pub fn circles(sources: &[Source], crates: &[&str]) -> Vec<String> {
             .iter()
             .filter(|source| source.room() == *room && !source.path.ends_with("/deprecated.rs"));
         let modules: Modules = files.map(|source| (module(&source.path), source)).collect();
-        let named = modules
-            .iter()
-            .map(|(module, source)| (module.clone(), named(module, source, &modules)));
+        let paths = Vec::from_iter(
+            modules
+                .iter()
+                .map(|(module, source)| (module, paths(module, source, &modules))),
+        );
+        let exports = BTreeMap::from_iter(paths.iter().flat_map(|(module, paths)| {
+            paths
+                .exported
+                .iter()
+                .map(move |it| (format!("{module}{}", &it[parent(it).len()..]), it.as_str()))
+        }));
+        let named = paths.iter().map(|(module, paths)| {
+            let others = paths.used.iter().map(|it| defining(it, &modules, &exports));
+            (
+                (*module).clone(),
+                others
+                    .filter(|it| it != module)
+                    .map(str::to_owned)
+                    .collect(),
+            )
+        });
         if let Some(circle) = circle(named.collect()) {
             found.push(format!(
                 "files that name each other in a circle: {}",
@@ -47,15 +65,21 @@ fn parent(module: &str) -> &str {
         .map_or(module, |(parent, _)| parent)
 }
 
-/// Returns the modules that a file references, excluding children that it only re-exports with `pub
-/// use`.
-fn named(module: &str, source: &Source, modules: &Modules) -> BTreeSet<String> {
+/// The paths within its crate that a file names.
+#[derive(Default)]
+struct Paths {
+    used: Vec<String>,
+    /// The items of its children that it re-exports.
+    exported: Vec<String>,
+}
+
+fn paths(module: &str, source: &Source, modules: &Modules) -> Paths {
     let children = modules
         .keys()
         .filter(|other| *other != module && parent(other) == module);
     let below = format!("{module}::");
     let children = children.map(|child| (&child[below.len()..], child.as_str()));
-    let mut found = BTreeSet::new();
+    let mut found = Paths::default();
     for (word, start) in [
         ("crate", "crate"),
         ("self", module),
@@ -73,15 +97,14 @@ fn named(module: &str, source: &Source, modules: &Modules) -> BTreeSet<String> {
             let passes_on = line.starts_with("pub") && line.ends_with("use");
             let mut paths = Vec::new();
             expand(&path[word.len() + 2..], start, &mut paths);
-            let named = paths.iter().filter_map(|path| containing(path, modules));
-            found.extend(
-                named
-                    .filter(|other| !(passes_on && other.starts_with(&below)))
-                    .map(str::to_owned),
-            );
+            for path in paths {
+                match passes_on && path.starts_with(&below) {
+                    true => found.exported.push(path),
+                    false => found.used.push(path),
+                }
+            }
         }
     }
-    found.remove(module);
     found
 }
 
@@ -115,13 +138,13 @@ fn expand<'a>(text: &'a str, start: &str, found: &mut Vec<String>) -> &'a str {
     }
 }
 
-/// The module whose file holds what `path` names.
-fn containing<'a>(path: &'a str, modules: &Modules) -> Option<&'a str> {
-    if modules.contains_key(path) {
-        Some(path)
-    } else {
-        containing(path.rsplit_once("::")?.0, modules)
+/// Returns the module whose file defines what `path` names, following re-exports.
+fn defining<'a>(path: &'a str, modules: &Modules, exports: &BTreeMap<String, &'a str>) -> &'a str {
+    if modules.contains_key(path) || !path.contains("::") {
+        return path;
     }
+    let next = exports.get(path).filter(|it| **it != path);
+    defining(next.unwrap_or(&parent(path)), modules, exports)
 }
 
 /// Follows references between modules until a module repeats.
@@ -179,6 +202,11 @@ fn circular_module_dependencies_are_reported() {
     assert!(
         room("pub use disk::Disk;", "fn f() -> super::Log {}", entry).is_empty(),
         "an index"
+    );
+    assert_eq!(
+        room("pub use disk::Disk;", disk, "use crate::Disk;").len(),
+        1,
+        "through a re-export"
     );
     assert!(
         room("", disk, "pub(in crate::disk) struct Entry;").is_empty(),

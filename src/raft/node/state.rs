@@ -22,6 +22,7 @@ use super::full_disks::FullDisks;
 use super::leases::{CachedLease, LivenessGuard, SharedLiveness};
 use super::resync_queue::ResyncQueue;
 use super::served::{self, ServingHook};
+use super::transfers::TransferHook;
 use crate::lag::Lag;
 use crate::liveness::{Ack, Beat, Due, Heartbeat, HeartbeatResponse, Lagging, Liveness};
 use crate::transport::Peers;
@@ -62,7 +63,7 @@ pub struct Node {
     pub(super) clients: OnceLock<Vec<Arc<ottla_net::Accepted>>>,
     pub(super) serving: Mutex<served::Serving, order::Serving>,
     pub(super) hook: OnceLock<ServingHook>,
-    pub(super) transfer_hook: OnceLock<Weak<dyn super::TransferHook>>,
+    pub(super) transfer_hook: OnceLock<Weak<dyn TransferHook>>,
     /// Triggers immediate heartbeats after a new claim or a lost peer connection.
     pub(super) news: Notify,
     /// Makes the node poll the failure detector before its next tick.
@@ -714,6 +715,17 @@ impl Node {
             let another = standing.elected && standing.voted_for != member.replica();
             standing.term > term || (standing.term == term && another)
         })
+    }
+
+    /// Sets the hook for leadership transfers. Must be called once.
+    pub fn on_transfer(&self, hook: Weak<dyn TransferHook>) {
+        let _ = self.transfer_hook.set(hook);
+    }
+
+    /// Returns the hook for leadership transfers.
+    #[must_use]
+    pub fn transfer_hook(&self) -> Option<Arc<dyn TransferHook>> {
+        self.transfer_hook.get()?.upgrade()
     }
 }
 

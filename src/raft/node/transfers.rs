@@ -1,11 +1,7 @@
 //! Lets the users of a group prepare for a transfer of its leadership.
 
-use std::sync::{Arc, Weak};
-
 use ottla_base::ids::PartitionId;
 use ottla_net::BoxFuture;
-
-use super::Node;
 
 /// Keeps state in a leader's memory that a planned transfer should not lose.
 pub trait TransferHook: Send + Sync {
@@ -15,17 +11,4 @@ pub trait TransferHook: Send + Sync {
 
     /// Commits what the next leader needs. Completes promptly even if that fails.
     fn seal(&self, group: PartitionId) -> BoxFuture<'_, ()>;
-}
-
-impl Node {
-    /// Sets the hook for leadership transfers. Must be called once.
-    pub fn on_transfer(&self, hook: Weak<dyn TransferHook>) {
-        let _ = self.transfer_hook.set(hook);
-    }
-
-    /// Returns the hook for leadership transfers.
-    #[must_use]
-    pub fn transfer_hook(&self) -> Option<Arc<dyn TransferHook>> {
-        self.transfer_hook.get()?.upgrade()
-    }
 }
