@@ -5,12 +5,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_admin_port::{Console, Health};
 use ottla_base::ids::ReplicaId;
 use ottla_config::Config;
 use ottla_controller::ControllerHandle;
 use ottla_flush::Flusher;
-use ottla_http::admin;
-use ottla_http::admin::{Console, Health};
 use ottla_net::{BoxFuture, Listener};
 use ottla_raft::Node;
 use ottla_raft::liveness::SUSPECT_AFTER;
@@ -213,7 +212,8 @@ pub(super) async fn start_admin(
     let mut stop = stopping;
     let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
     partitions.tasks.spawn(async move {
-        let serving = admin::serve(AdminListener::new(listener), metrics, probe, stopped);
+        let serving =
+            ottla_admin_port::serve(AdminListener::new(listener), metrics, probe, stopped);
         if let Some(Err(error)) = run_on(&thread.handle(), serving).await {
             tracing::error!(%error, "the admin port has stopped");
         }

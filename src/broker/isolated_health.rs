@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_http::admin::{Console, Health};
+use ottla_admin_port::{Console, Health};
 use ottla_metrics::Metrics;
 use ottla_net::BoxFuture;
 use ottla_raft::Node;

@@ -231,7 +231,7 @@ impl Broker {
 
     /// Mounts a console on the admin port, to handle all paths other than metrics and health
     /// checks. Only the first call has an effect.
-    pub fn mount(&self, console: ottla_http::admin::Console) {
+    pub fn mount(&self, console: ottla_admin_port::Console) {
         if let Some(admin) = &self.admin {
             admin.console.get_or_init(|| console);
         }

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
+use ottla_admin_port::Health;
 use ottla_base::clock::Clock;
 use ottla_config::Config;
-use ottla_http::admin::Health;
 use ottla_http::otlp::Collector;
 use ottla_metrics::{Metrics, MetricsOrigin, otlp};
 use ottla_server::Context;

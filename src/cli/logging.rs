@@ -57,7 +57,7 @@ fn reloader<S: 'static>(handle: reload::Handle<EnvFilter, S>) -> Reload {
 
 /// Log targets of the 0.1.0 releases, without `ottla::`, whose code has moved.
 const MOVED_TARGETS: &[(&str, &str)] = &[
-    ("admin", "ottla_http::admin"),
+    ("admin", "ottla_admin_port"),
     ("broker::membership", "ottla_broker::registration"),
     ("cli::console", "ottla_console"),
     ("cli::watchdog", "ottla_broker::watchdog"),

@@ -5,10 +5,10 @@ use std::time::Duration;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
+use ottla_admin_port::PeerAddress;
 use ottla_client::{ClientError, Login};
 use ottla_command::connect::Failure;
 use ottla_config::Mechanism;
-use ottla_http::admin::PeerAddress;
 
 use crate::layout;
 use crate::login_limits::{DisconnectSignal, LoginLimits};

@@ -11,10 +11,10 @@ use axum::extract::{ConnectInfo, Request};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use maud::Markup;
+use ottla_admin_port::{PeerAddress, SMALL_BODY_BYTES, announced_bytes};
 use ottla_client::ClientError;
 use ottla_command::connect::Failure;
 use ottla_command::exit::Exit;
-use ottla_http::admin::{PeerAddress, SMALL_BODY_BYTES, announced_bytes};
 use tokio::time::timeout;
 
 use crate::auth::LoginHandler;

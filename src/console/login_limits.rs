@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_http::admin::PeerAddress;
+use ottla_admin_port::PeerAddress;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
 

@@ -1,6 +1,4 @@
-//! HTTP in both directions: the client for URLs in the configuration, OTLP export, and the admin
-//! port.
+//! The HTTP client for URLs in the configuration, and OTLP export.
 
-pub mod admin;
 pub mod client;
 pub mod otlp;
