@@ -5,6 +5,7 @@ mod logger;
 mod requests;
 
 use clap::Subcommand;
+pub use logger::ROOT_LOGGER;
 use ottla_admin::cluster_status::fetch_detailed_health;
 use ottla_command::connect::{self, Connect, Failure, Format};
 use ottla_command::exit::Exit;

@@ -5,7 +5,6 @@ mod levels;
 use std::io::{self, IsTerminal};
 use std::sync::Arc;
 
-pub(crate) use levels::ROOT_LOGGER;
 use levels::{LogLevels, Reload};
 use ottla_config::{Log, LogFormat};
 use ottla_server::Loggers;

@@ -1,10 +1,10 @@
 //! The released paths under `ottla::replica`.
 
 pub use ottla_replica::{
-    AppendWaitResult, CompactionStatus, FollowerState, PendingAppend, Publisher, ReadFailure,
-    ReadLimit, RepairWait, Replica, ReplicaSet, Submission, SubmitCallback, SubmitError, Submitted,
-    close_log, log_config,
+    AppendWaitResult, FollowerState, PendingAppend, Publisher, ReadFailure, ReadLimit, RepairWait,
+    Replica, ReplicaSet, Submission, SubmitCallback, SubmitError, Submitted, close_log, log_config,
 };
+pub use ottla_state::compaction_status::CompactionStatus;
 
 #[deprecated(note = "renamed to `PendingAppend`")]
 pub type Appended = ottla_replica::PendingAppend;

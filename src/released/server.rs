@@ -80,7 +80,7 @@ pub mod handlers {
         pub use ottla_server::handlers::batch_sampler::BatchSampler;
     }
     pub mod compaction {
-        pub use ottla_server::handlers::compaction::{COMPACT, CompactionStatus, STATUS};
+        pub use ottla_state::compaction_status::{COMPACT, CompactionStatus, STATUS};
     }
     pub mod consumer_group_describe {
         pub use ottla_server::handlers::consumer_group_describe::handle;

@@ -8,7 +8,6 @@
 mod activity;
 mod append;
 mod archived;
-mod compaction_status;
 mod deprecated;
 mod follower;
 pub mod leader;
@@ -37,7 +36,6 @@ mod membership_tests;
 pub mod test_kit;
 
 pub use append::{AppendWaitResult, PendingAppend};
-pub use compaction_status::CompactionStatus;
 pub use follower::FollowerState;
 pub use provisional::ELECTION_WAIT_MAX;
 pub use publisher::Publisher;

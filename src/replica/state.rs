@@ -17,6 +17,7 @@ use ottla_metrics::TopicTraffic;
 use ottla_protocol::batch::BatchHeader;
 use ottla_raft::Group;
 use ottla_raft::reserve::Purpose;
+use ottla_state::compaction_status::CompactionStatus;
 use ottla_state::partition::{Command, PartitionState};
 use ottla_state::producer_state::ExpiredProducer;
 use ottla_state::topic_config::{Durability, TopicConfig};
@@ -25,7 +26,6 @@ use ottla_state::{CommittedEntry, Payload, StateMachine};
 use ottla_store::ArchiveReader;
 use tokio::time::{Duration, Instant};
 
-use crate::compaction_status::CompactionStatus;
 use crate::proposals::ProposalTracker;
 use crate::publisher::Publisher;
 use crate::request_queue::RequestQueue;

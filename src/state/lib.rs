@@ -19,6 +19,7 @@ pub mod archive;
 pub mod broker_config;
 pub mod clients;
 pub mod compaction;
+pub mod compaction_status;
 mod deprecated;
 mod extensions;
 pub mod group_config;

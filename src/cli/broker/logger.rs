@@ -11,7 +11,9 @@ use ottla_command::value;
 use serde_json::json;
 
 use super::requests::{self, Change, Target, brokers_cell, id_list};
-use crate::logging::ROOT_LOGGER;
+
+/// The logger that applies to every target without a level of its own.
+pub const ROOT_LOGGER: &str = "root";
 
 /// The resource type of a broker's loggers in DescribeConfigs and IncrementalAlterConfigs.
 const LOGGER_RESOURCE: i8 = 8;

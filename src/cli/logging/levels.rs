@@ -9,8 +9,8 @@ use ottla_command::suggest::closest;
 use ottla_server::Loggers;
 use tracing_subscriber::EnvFilter;
 
-/// The logger that applies to every target without a level of its own.
-pub(crate) const ROOT_LOGGER: &str = "root";
+use crate::broker::ROOT_LOGGER;
+
 /// The crates that log.
 const CRATES: &[&str] = &[
     "openraft",

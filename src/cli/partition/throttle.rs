@@ -10,7 +10,7 @@ use ottla_command::output::print_text;
 use ottla_config::lenient;
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-use ottla_server::throttle::RATES;
+use ottla_state::metadata::configs::THROTTLE_RATES;
 
 use super::selection::id_list;
 
@@ -83,7 +83,7 @@ pub(super) async fn set_throttle(
             resources: vec![AlterConfigsResource {
                 resource_type: BROKER_RESOURCE,
                 resource_name: broker.to_string().into(),
-                configs: RATES.map(config).into(),
+                configs: THROTTLE_RATES.map(config).into(),
             }],
             validate_only: false,
         };

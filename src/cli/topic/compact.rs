@@ -12,7 +12,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::messages::{IncrementalAlterConfigsRequest, OttlaCompactTopicRequest};
-use ottla_server::handlers::compaction::COMPACT;
+use ottla_state::compaction_status::COMPACT;
 use serde_json::json;
 use tokio::time::{Duration, Instant, sleep};
 

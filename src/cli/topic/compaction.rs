@@ -11,7 +11,7 @@ use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::admin::{OttlaDescribeCompactionRequest, PartitionCompaction};
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
-use ottla_server::handlers::compaction::{CompactionStatus, STATUS};
+use ottla_state::compaction_status::{CompactionStatus, STATUS};
 
 /// The compaction status of each partition, by partition index.
 pub(super) type Statuses = BTreeMap<i32, CompactionStatus>;

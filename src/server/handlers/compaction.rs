@@ -6,19 +6,13 @@ use std::sync::Arc;
 use ottla_base::ids::{PartitionId, PartitionIndex};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult;
-pub use ottla_replica::CompactionStatus;
 use ottla_replica::Replica;
+use ottla_state::compaction_status::STATUS;
 use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 use ottla_state::topic_config::{ConfigType, Source};
 
 use super::alter::Outcome;
 use crate::context::Context;
-
-/// The config key for the compaction status. DescribeConfigs returns one `<key>.<partition>` entry
-/// per partition, with its [`CompactionStatus`] as JSON.
-pub const STATUS: &str = "ottla.compaction";
-/// The config key that triggers a compaction pass when IncrementalAlterConfigs sets it to `now`.
-pub const COMPACT: &str = "ottla.compact";
 
 /// Returns this broker's replicas of a topic, or `None` if the topic does not exist.
 fn replicas(context: &Context, topic: &str) -> Option<Vec<Arc<Replica>>> {

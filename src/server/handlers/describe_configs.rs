@@ -14,6 +14,7 @@ use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use ottla_protocol::value::Text;
 use ottla_state::access::Operation;
 use ottla_state::broker_config::{self, DynamicConfigs};
+use ottla_state::compaction_status;
 use ottla_state::metadata::configs::DRAIN;
 use ottla_state::metadata::names::check_name;
 use ottla_state::topic_config::{
@@ -108,7 +109,7 @@ fn result(
         configs.retain(|config| keys.contains(&config.name));
         if resource.resource_type == TOPIC
             && !error_code.is_error()
-            && keys.contains(&Text::from(compaction::STATUS))
+            && keys.contains(&Text::from(compaction_status::STATUS))
         {
             configs.extend(compaction::describe(&call.context, &resource.resource_name));
         }

@@ -9,11 +9,12 @@ use ottla_protocol::messages::incremental_alter_configs::{
 };
 use ottla_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use ottla_state::access::Operation;
+use ottla_state::compaction_status::COMPACT;
 use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::configs::{ConfigOp, DECLARE_LOST, parse_throttle_rate};
 
 use super::alter::{self, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, Outcome};
-use super::compaction::{COMPACT, request_compaction};
+use super::compaction::request_compaction;
 use super::{broker_loggers, enforce, group_configs, subscription_configs};
 use crate::call::Call;
 use crate::throttle::rate;
