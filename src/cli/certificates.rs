@@ -9,12 +9,11 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use ottla_client::read_secret;
+use ottla_client_commands::user::new_password;
 use ottla_command::login::escaped;
 use ottla_security::ADMIN;
 use ottla_security::authority::{CertificateAuthority, IssuedCertificate};
 use ottla_security::tls::FILES;
-
-use crate::user::new_password;
 
 /// The host names that clients use to reach a broker on the same machine.
 pub(super) const LOCAL_HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];

@@ -31,7 +31,7 @@ pub struct Args {
 #[derive(Debug, Subcommand)]
 enum Command {
     Status(status::Args),
-    Config(crate::broker::config::Args),
+    Config(ottla_client_commands::broker::config::Args),
     Info(info::Args),
     CanStop(can_stop::Args),
     UnsafeRecover(unsafe_recover::Args),
@@ -47,14 +47,14 @@ enum Command {
     Certs(certs::Args),
     // rpk has `ottla partition` here.
     #[command(hide = true)]
-    Partitions(crate::partition::Args),
+    Partitions(ottla_client_commands::partition::Args),
 }
 
 /// Runs `ottla cluster ...`.
 pub fn run(args: &Args) -> Exit {
     match &args.command {
         Command::Status(args) => connect::run(status::run(args)),
-        Command::Config(args) => connect::run(crate::broker::config::run(args)),
+        Command::Config(args) => connect::run(ottla_client_commands::broker::config::run(args)),
         Command::Info(args) => connect::run(info::run(args)),
         Command::CanStop(args) => connect::run(can_stop::run(args)),
         Command::Drain(args) => connect::run(drain::run(args)),
@@ -67,7 +67,7 @@ pub fn run(args: &Args) -> Exit {
         Command::Restore(args) => connect::run(restore::run(args)),
         Command::Erase(args) => connect::run(erase::run(args)),
         Command::Certs(args) => connect::finish(certs::run(args)),
-        Command::Partitions(args) => crate::partition::run(args),
+        Command::Partitions(args) => ottla_client_commands::partition::run(args),
         Command::UnsafeRecover(args) => unsafe_recover::run(args),
     }
 }

@@ -4,53 +4,35 @@
 //! A command's result goes to stdout, everything else to stderr. Scripts rely on the exit codes of
 //! [`Exit`].
 
-pub mod acl;
 #[cfg(feature = "jemalloc")]
 mod allocator;
-pub mod broker;
 mod certificates;
 pub mod cluster;
 pub mod completion;
 pub mod config;
-pub mod consume;
 pub mod data_dir;
 mod descriptors;
 mod destructive;
 pub mod dev;
 pub mod doctor;
-mod figures;
-pub mod group;
-mod hints;
 mod host;
-mod input_file;
-mod link;
 pub mod logging;
 pub mod man;
-pub mod migrate;
-pub mod partition;
 pub mod probe;
-pub mod produce;
-pub mod profile;
-mod progress;
-pub mod queue;
-pub mod quota;
-mod record_json;
 pub mod repair;
-pub mod schema;
 pub mod serve;
 mod spellings;
-mod stop;
 pub mod support;
-pub mod top;
-pub mod topic;
-pub mod txn;
-pub mod user;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use hints::Hints;
+use ottla_client_commands::hints::Hints;
+use ottla_client_commands::{
+    acl, broker, consume, group, link, migrate, partition, produce, profile, queue, quota, schema,
+    top, topic, txn, user,
+};
 use ottla_command::connect::{Failure, finish};
 use ottla_command::exit::Exit;
 use ottla_command::notice;

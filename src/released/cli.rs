@@ -3,13 +3,13 @@
 pub use ottla_cli::{Cli, run, run_with_version};
 
 pub mod acl {
-    pub use ottla_cli::acl::{Args, run};
+    pub use ottla_client_commands::acl::{Args, run};
 }
 pub mod bench {
     pub use ottla_bench::{Args, run};
 }
 pub mod broker {
-    pub use ottla_cli::broker::{Args, run};
+    pub use ottla_client_commands::broker::{Args, run};
 }
 pub mod client {
     pub use ottla_client::{
@@ -54,7 +54,7 @@ pub mod connect {
     pub use ottla_command::output::stream::{print_json, print_table, print_text};
 }
 pub mod consume {
-    pub use ottla_cli::consume::{Args, run};
+    pub use ottla_client_commands::consume::{Args, run};
 }
 pub mod data_dir {
     pub use ottla_cli::data_dir::open;
@@ -72,7 +72,7 @@ pub mod exit {
     pub use ottla_command::exit::Exit;
 }
 pub mod group {
-    pub use ottla_cli::group::{Args, run};
+    pub use ottla_client_commands::group::{Args, run};
 }
 pub mod logging {
     pub use ottla_cli::logging::init;
@@ -84,10 +84,10 @@ pub mod man {
     pub use ottla_cli::man::{Args, run};
 }
 pub mod migrate {
-    pub use ottla_cli::migrate::{Args, run};
+    pub use ottla_client_commands::migrate::{Args, run};
 }
 pub mod partition {
-    pub use ottla_cli::partition::{Args, run};
+    pub use ottla_client_commands::partition::{Args, run};
 }
 pub mod position {
     pub use ottla_command::position::Position;
@@ -96,22 +96,22 @@ pub mod probe {
     pub use ottla_cli::probe::{Args, run};
 }
 pub mod produce {
-    pub use ottla_cli::produce::{Args, run};
+    pub use ottla_client_commands::produce::{Args, run};
 }
 pub mod profile {
-    pub use ottla_cli::profile::{Args, run};
+    pub use ottla_client_commands::profile::{Args, run};
 }
 pub mod queue {
-    pub use ottla_cli::queue::{Args, run};
+    pub use ottla_client_commands::queue::{Args, run};
 }
 pub mod quota {
-    pub use ottla_cli::quota::{Args, run};
+    pub use ottla_client_commands::quota::{Args, run};
 }
 pub mod repair {
     pub use ottla_cli::repair::{Args, run};
 }
 pub mod schema {
-    pub use ottla_cli::schema::{Args, run};
+    pub use ottla_client_commands::schema::{Args, run};
 }
 pub mod serve {
     pub use ottla_cli::serve::{Args, run};
@@ -120,16 +120,16 @@ pub mod support {
     pub use ottla_cli::support::{Args, run};
 }
 pub mod top {
-    pub use ottla_cli::top::{Args, run};
+    pub use ottla_client_commands::top::{Args, run};
 }
 pub mod topic {
-    pub use ottla_cli::topic::{Args, run};
+    pub use ottla_client_commands::topic::{Args, run};
 }
 pub mod txn {
-    pub use ottla_cli::txn::{Args, run};
+    pub use ottla_client_commands::txn::{Args, run};
 }
 pub mod user {
-    pub use ottla_cli::user::{Args, run};
+    pub use ottla_client_commands::user::{Args, run};
 }
 pub mod value {
     pub use ottla_command::value::{

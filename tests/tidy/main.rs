@@ -63,6 +63,7 @@ const CLOCK_PLACES: &[&str] = &[
     "base/sync/contention.rs",
     "bench/",
     "cli/",
+    "client-commands/",
     "client/",
     "command/",
     "console/",
@@ -404,10 +405,10 @@ fn an_unbiased_select_is_reported() {
 /// The code whose output is a stream, where a closed pipe ends the command with exit code 0.
 const STREAM_PLACES: &[&str] = &[
     "cli/cluster/status.rs",
-    "cli/consume.rs",
-    "cli/consume/",
+    "client-commands/consume.rs",
+    "client-commands/consume/",
     "cli/lib.rs",
-    "cli/produce/",
+    "client-commands/produce/",
     "command/output.rs",
 ];
 
@@ -434,7 +435,10 @@ fn unguarded_output(source: &Source) -> Vec<String> {
 fn output_that_can_panic_or_hide_a_failure_is_reported() {
     let code = "eprintln!(); notice!(); write().map_err(Failure::stdout)";
     let count = |path| unguarded_output(&Source::new(path, code)).len();
-    assert_eq!(["cli/user.rs", "cli/consume.rs"].map(count), [2, 1]);
+    assert_eq!(
+        ["client-commands/user.rs", "client-commands/consume.rs"].map(count),
+        [2, 1]
+    );
 }
 
 /// Checks for markers of unfinished work.

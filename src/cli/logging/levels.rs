@@ -5,11 +5,10 @@
 use std::collections::BTreeMap;
 
 use ottla_base::sync::Mutex;
+use ottla_client_commands::broker::ROOT_LOGGER;
 use ottla_command::suggest::closest;
 use ottla_server::Loggers;
 use tracing_subscriber::EnvFilter;
-
-use crate::broker::ROOT_LOGGER;
 
 /// The crates that log.
 const CRATES: &[&str] = &[

@@ -12,6 +12,7 @@ use ottla_admin::hanging::{HangingTransaction, Scope};
 use ottla_admin::transactions::TransactionDescription;
 use ottla_admin::{hanging, transactions};
 use ottla_client::{Client, ClientError};
+use ottla_client_commands::group;
 use ottla_command::connect::Failure;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
@@ -20,8 +21,6 @@ use ottla_protocol::messages::{
 };
 use serde_json::{Value, json};
 use tokio::time::Instant;
-
-use crate::group;
 
 /// The maximum number of leaderless or under-replicated partitions to list.
 const PARTITIONS_MAX: usize = 1000;

@@ -1,6 +1,6 @@
 //! `ottla broker ...`: lists the brokers, and manages their configs and log levels.
 
-pub(crate) mod config;
+pub mod config;
 mod logger;
 mod requests;
 

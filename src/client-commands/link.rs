@@ -76,7 +76,8 @@ enum Command {
     Delete(remove::DeleteArgs),
 }
 
-pub(crate) fn run(args: &Args) -> Exit {
+/// Runs `ottla link ...`.
+pub fn run(args: &Args) -> Exit {
     connect::run(async {
         match &args.command {
             Command::Create(args) => Box::pin(configure::run(args, true)).await,

@@ -15,7 +15,7 @@ use ottla_command::value::shown;
 use ottla_config::lenient;
 
 /// What the user typed.
-pub(crate) struct Hints {
+pub struct Hints {
     /// The names of the command and its subcommands.
     path: Vec<String>,
     topics: Vec<String>,
@@ -26,7 +26,8 @@ pub(crate) struct Hints {
 }
 
 impl Hints {
-    pub(crate) fn of(mut command: &Command, mut matches: &ArgMatches) -> Self {
+    /// Collects the names and values that were typed.
+    pub fn of(mut command: &Command, mut matches: &ArgMatches) -> Self {
         let mut path = Vec::new();
         while let Some((name, inner_matches)) = matches.subcommand()
             && let Some(inner) = command.find_subcommand(name)
@@ -62,7 +63,7 @@ impl Hints {
     }
 
     /// Prints the hints that apply before the command runs.
-    pub(crate) fn before(&self) {
+    pub fn before(&self) {
         for time in &self.times {
             if lacks_zone(time.trim_start_matches('@')) {
                 notice!(
@@ -74,7 +75,7 @@ impl Hints {
     }
 
     /// Prints the hints that may explain why the command failed.
-    pub(crate) fn after(&self, exit: Exit) {
+    pub fn after(&self, exit: Exit) {
         if exit == Exit::Failed {
             self.suggest_configs();
         }

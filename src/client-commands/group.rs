@@ -11,7 +11,7 @@ mod members;
 pub(super) mod reset;
 
 use clap::Subcommand;
-pub(super) use describe::json;
+pub use describe::json;
 use ottla_command::connect;
 use ottla_command::exit::Exit;
 

@@ -62,7 +62,7 @@ fn lag(standings: &GroupProgress) -> i64 {
 
 /// Returns a group as JSON. Classic and consumer groups have the same keys; a key that does not
 /// apply to the group's type is null.
-pub(crate) fn json(name: &str, group: &Group, standings: &GroupProgress) -> Value {
+pub fn json(name: &str, group: &Group, standings: &GroupProgress) -> Value {
     let offsets = standings
         .iter()
         .map(|(partition, standing)| standing.json(partition));

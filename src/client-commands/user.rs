@@ -104,7 +104,7 @@ pub fn run(args: &Args) -> Exit {
 }
 
 /// Generates a random password that needs no quoting in any file format.
-pub(super) fn new_password() -> String {
+pub fn new_password() -> String {
     scram::nonce().replace('+', "p").replace('/', "s")
 }
 

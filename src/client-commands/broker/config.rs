@@ -87,7 +87,8 @@ enum Command {
     },
 }
 
-pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
+/// Runs `ottla broker config ...`.
+pub async fn run(args: &Args) -> Result<(), Failure> {
     match &args.command {
         Command::Get {
             keys,
