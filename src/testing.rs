@@ -183,7 +183,7 @@ async fn start_brokers(count: u8, config: &str, data: &Path) -> Result<Vec<Broke
             env,
             flags: Vec::new(),
         })?;
-        let store = ottla_cloud::open(&config.storage)?;
+        let store = ottla_bucket_backends::open(&config.storage)?;
         let env = environment(&directory)?;
         let start = Broker::start_with_store(config, env, Tuning::default(), store);
         starting.spawn(async move { start.await.map(|broker| (id, broker)) });

@@ -5,8 +5,8 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 
 use ottla_base::sync::Mutex;
+use ottla_cli_common::connect::Failure;
 use ottla_client::Stream;
-use ottla_command::connect::Failure;
 use rustls::ClientConnection;
 
 /// The number of bytes that rustls reads at a time.

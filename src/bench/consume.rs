@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use ottla_base::ids::TopicId;
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::value;
 use ottla_client::{Batches, Connection};
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};

@@ -4,13 +4,13 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ottla_command::connect::{Failure, Format, seconds};
-use ottla_command::host::probe;
-use ottla_command::host::probe::{Bounds, Speed, SyncLatencies};
-use ottla_command::host::units::in_units;
-use ottla_command::host::volume::Volume;
-use ottla_command::output::{print_json, print_text};
-use ottla_command::{notice, value};
+use ottla_cli_common::connect::{Failure, Format, seconds};
+use ottla_cli_common::host::probe;
+use ottla_cli_common::host::probe::{Bounds, Speed, SyncLatencies};
+use ottla_cli_common::host::units::in_units;
+use ottla_cli_common::host::volume::Volume;
+use ottla_cli_common::output::{print_json, print_text};
+use ottla_cli_common::{notice, value};
 use serde_json::{Value, json};
 
 /// The maximum disk space for the small-write tests. It also bounds the memory for their latency

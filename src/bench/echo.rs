@@ -8,11 +8,11 @@ use std::process;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use ottla_cli_common::connect::{Connect, DEFAULT_TIMEOUT, Failure};
+use ottla_cli_common::login::Login;
+use ottla_cli_common::output::print_product;
+use ottla_cli_common::value;
 use ottla_client::{ClientError, Stream, newest, read_frame};
-use ottla_command::connect::{Connect, DEFAULT_TIMEOUT, Failure};
-use ottla_command::login::Login;
-use ottla_command::output::print_product;
-use ottla_command::value;
 use ottla_protocol::api::ApiKey;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;

@@ -9,9 +9,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::notice;
 use ottla_client::{Connection, RETRY_PAUSE};
-use ottla_command::connect::Failure;
-use ottla_command::notice;
 use ottla_protocol::error_code::ErrorCode;
 
 use crate::consume;

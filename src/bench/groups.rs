@@ -12,7 +12,7 @@ mod member;
 mod rate;
 
 use clap::Subcommand;
-use ottla_command::connect::Failure;
+use ottla_cli_common::connect::Failure;
 
 /// Benchmark consumer group coordinators.
 #[derive(Debug, clap::Args)]

@@ -14,11 +14,11 @@ use std::{fs, thread};
 
 use bytes::Bytes;
 use hdrhistogram::Histogram;
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::host::units::now_ms;
+use ottla_cli_common::value;
+use ottla_cli_common::value::acks;
 use ottla_client::{ClientError, Connection};
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::host::units::now_ms;
-use ottla_command::value;
-use ottla_command::value::acks;
 use ottla_protocol::frame::{SIZE_BYTES, response_size};
 use ottla_protocol::messages::ProduceRequest;
 use serde_json::json;

@@ -23,8 +23,8 @@ mod setup;
 mod transactions;
 
 use clap::Subcommand;
-use ottla_command::connect;
-use ottla_command::exit::Exit;
+use ottla_cli_common::connect;
+use ottla_cli_common::exit::Exit;
 
 /// Benchmark a broker or its disk.
 #[derive(Debug, clap::Args)]

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 use std::{io, process};
 
 use hdrhistogram::Histogram;
-use ottla_command::connect::{Connect, Failure, Format, seconds};
-use ottla_command::output::{print_json, print_text};
-use ottla_command::{notice, value};
+use ottla_cli_common::connect::{Connect, Failure, Format, seconds};
+use ottla_cli_common::output::{print_json, print_text};
+use ottla_cli_common::{notice, value};
 use ottla_config::lenient;
 use serde_json::{Value, json};
 

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use bytes::{Bytes, BytesMut};
 use hdrhistogram::Histogram;
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::host::units::now_ms;
+use ottla_cli_common::value;
+use ottla_cli_common::value::acks;
 use ottla_client::{ClientError, Connection, Stream, take_frame};
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::host::units::now_ms;
-use ottla_command::value;
-use ottla_command::value::acks;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::frame::decode_response;
 use ottla_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};

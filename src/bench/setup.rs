@@ -7,12 +7,12 @@ use std::time::Duration;
 use std::{io, thread};
 
 use hdrhistogram::Histogram;
-use ottla_admin::consent::Consent;
-use ottla_admin::impact;
-use ottla_admin::topics::delete_topics;
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::impact;
+use ottla_admin_client::topics::delete_topics;
+use ottla_cli_common::connect::{Connect, Failure, config};
+use ottla_cli_common::value;
 use ottla_client::{Client, ClientError, Endpoint, OffsetSpec, RETRY_PAUSE};
-use ottla_command::connect::{Connect, Failure, config};
-use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};

@@ -25,7 +25,7 @@ pub(super) struct ClusterMetricsCollector {
     pub(super) replicas: Arc<ReplicaSet>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) partitions: ScanCache<ClusterStats>,
-    pub(super) schema_memory: ottla_budget::MemoryBudget,
+    pub(super) schema_memory: ottla_schema_budget::MemoryBudget,
 }
 
 impl ClusterMetricsCollector {

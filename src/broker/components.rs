@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use ottla_archive::environment::Shared;
-use ottla_archive::{Archiver, Environment};
+use ottla_archiver::environment::Shared;
+use ottla_archiver::{Archiver, Environment};
 use ottla_base::ids::BASE64_URL;
 use ottla_base::sync::Mutex;
+use ottla_bucket::{ArchiveReader, Bucket, ObjectStore};
 use ottla_config::Config;
 use ottla_coordinator::{GroupCoordinators, Transactions};
 use ottla_flush::blocking::{DiskStopped, on_disk};
@@ -26,7 +27,6 @@ use ottla_rpc::Peer;
 use ottla_security::Security;
 use ottla_state::metadata::storage::DirectoryOrigin;
 use ottla_state::metadata::{ClusterVersion, DirectoryId, Endpoints};
-use ottla_store::{ArchiveReader, Bucket, ObjectStore};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use storage::{open_data_dir, start_flusher};
@@ -163,7 +163,7 @@ impl BrokerComponents {
         let partitions = Partitions {
             archive,
             links: Arc::default(),
-            schema_memory: ottla_budget::MemoryBudget::new(schema_bytes),
+            schema_memory: ottla_schema_budget::MemoryBudget::new(schema_bytes),
             queues,
             transactions: Transactions::new(
                 &coordinators,
@@ -287,9 +287,9 @@ impl BrokerComponents {
     }
 }
 
-fn archive_settings(Config { storage, .. }: &Config, tuning: Tuning) -> ottla_archive::Settings {
+fn archive_settings(Config { storage, .. }: &Config, tuning: Tuning) -> ottla_archiver::Settings {
     let seconds = |seconds: u32| std::time::Duration::from_secs(seconds.into());
-    ottla_archive::Settings {
+    ottla_archiver::Settings {
         upload_interval: seconds(storage.upload_interval_seconds),
         backup_interval: seconds(storage.backup_interval_seconds),
         cleanup_interval: seconds(storage.cleanup_interval_seconds),

@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ottla_bucket::ObjectStore;
 use ottla_config::Config;
 use ottla_flush::blocking::on_disk;
 use ottla_log::disk::Lane;
 use ottla_security::Security;
 use ottla_server as server;
 use ottla_server::Context;
-use ottla_store::ObjectStore;
 use tokio::sync::watch;
 
 use crate::audit;

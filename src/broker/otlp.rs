@@ -15,7 +15,7 @@ use futures::StreamExt as _;
 use ottla_admin_port::Health;
 use ottla_base::clock::Clock;
 use ottla_config::Config;
-use ottla_http::otlp::Collector;
+use ottla_http_client::otlp::Collector;
 use ottla_metrics::{Metrics, MetricsOrigin, otlp};
 use ottla_server::Context;
 use ottla_server::telemetry::QueuedPush;

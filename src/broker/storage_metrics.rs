@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_archive::Archiver;
+use ottla_archiver::Archiver;
 use ottla_metrics::{BackupStats, Metrics, StorageStats};
 
 use crate::partitions::Partitions;

@@ -8,9 +8,9 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use ottla_cli_common::login::escaped;
 use ottla_client::read_secret;
 use ottla_client_commands::user::new_password;
-use ottla_command::login::escaped;
 use ottla_security::ADMIN;
 use ottla_security::authority::{CertificateAuthority, IssuedCertificate};
 use ottla_security::tls::FILES;

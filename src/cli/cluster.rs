@@ -18,8 +18,8 @@ mod upgrade;
 mod verify;
 
 use clap::Subcommand;
-use ottla_command::connect;
-use ottla_command::exit::Exit;
+use ottla_cli_common::connect;
+use ottla_cli_common::exit::Exit;
 
 /// Inspect and manage the cluster, its brokers and its certificates.
 #[derive(Debug, clap::Args)]

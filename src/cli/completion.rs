@@ -1,9 +1,9 @@
 //! `ottla completion SHELL`: prints a shell completion script to stdout.
 
 use clap_complete::Shell;
-use ottla_command::connect::finish;
-use ottla_command::exit::Exit;
-use ottla_command::output::print_product;
+use ottla_cli_common::connect::finish;
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::output::print_product;
 
 /// Print a shell completion script.
 #[derive(Debug, clap::Args)]

@@ -8,11 +8,11 @@ use std::{fs, io};
 use clap::Subcommand;
 use ottla_base::clock::{Clock, SystemClock};
 use ottla_broker::check_audit;
-use ottla_command::connect::finish;
-use ottla_command::exit::Exit;
-use ottla_command::notice;
-use ottla_command::output::print_text;
-use ottla_command::value::normalize_path;
+use ottla_cli_common::connect::finish;
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::notice;
+use ottla_cli_common::output::print_text;
+use ottla_cli_common::value::normalize_path;
 use ottla_config::{
     Config, Flag, Problem, Problems, Secret, Sources, ValueOrigin, kafka_hint, lenient,
 };
@@ -180,8 +180,8 @@ fn check_files(config: &Config) -> Result<(), String> {
     let (network, clock): (Arc<dyn Network>, Arc<dyn Clock>) =
         (Arc::new(TokioNetwork), Arc::new(SystemClock));
     Security::open(config, &network, &clock)?;
-    ottla_cloud::check_outside(&config.storage, &config.broker.data_dir)?;
-    ottla_cloud::open(&config.storage)?;
+    ottla_bucket_backends::check_outside(&config.storage, &config.broker.data_dir)?;
+    ottla_bucket_backends::open(&config.storage)?;
     check_audit(config)
 }
 

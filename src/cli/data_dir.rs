@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_command::exit::Exit;
-use ottla_command::notice;
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::notice;
 use ottla_config::Flag;
 use ottla_log::disk::Disk;
 use ottla_log::disk::mmap::{MmapDisk, MmapOptions};

@@ -28,15 +28,15 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use ottla_cli_common::connect::{Failure, finish};
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::notice;
+use ottla_cli_common::output::print_text;
 use ottla_client_commands::hints::Hints;
 use ottla_client_commands::{
     acl, broker, consume, group, link, migrate, partition, produce, profile, queue, quota, schema,
     top, topic, txn, user,
 };
-use ottla_command::connect::{Failure, finish};
-use ottla_command::exit::Exit;
-use ottla_command::notice;
-use ottla_command::output::print_text;
 
 /// A distributed event-streaming broker that speaks the Apache Kafka protocol.
 #[derive(Debug, Parser)]
@@ -82,7 +82,7 @@ enum Command {
 /// Enables lenient value parsing for all arguments of the command and its subcommands.
 fn with_lenient_parsing(command: clap::Command) -> clap::Command {
     let command = command.mut_args(|argument| match argument.get_action().takes_values() {
-        true => ottla_command::value::with_lenient_parsing(argument),
+        true => ottla_cli_common::value::with_lenient_parsing(argument),
         false => argument,
     });
     command.mut_subcommands(with_lenient_parsing)
@@ -122,7 +122,7 @@ fn parse(version: &'static str, arguments: &[OsString]) -> Result<(Cli, Hints), 
 /// command or the broker finds it.
 fn is_invalid_config(error: &clap::Error) -> bool {
     use clap::error::{ContextKind, ContextValue, ErrorKind};
-    use ottla_command::connect::{config, setting};
+    use ottla_cli_common::connect::{config, setting};
     let Some(ContextValue::String(text)) = error.get(ContextKind::InvalidValue) else {
         return false;
     };
@@ -151,8 +151,8 @@ pub fn run_with_version(
             if !error.use_stderr() {
                 return finish(printed.map_err(Failure::stdout)).into();
             }
-            if let Some(cause) = ottla_command::value::lookalike(&arguments) {
-                notice!("\n{}", ottla_command::value::shown(&cause));
+            if let Some(cause) = ottla_cli_common::value::lookalike(&arguments) {
+                notice!("\n{}", ottla_cli_common::value::shown(&cause));
             }
             if is_invalid_config(&error) {
                 return Exit::Failed.into();

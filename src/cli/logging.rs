@@ -87,7 +87,7 @@ fn with_crate_targets(filter: &str) -> String {
             .filter(|(old, _)| old.starts_with(&format!("{path}::")));
         directives.extend(below.map(|(_, new)| format!("{new}{level}")));
     }
-    directives.join(",")
+    Vec::from_iter(directives.iter().map(|it| levels::with_present_name(it))).join(",")
 }
 
 #[cfg(test)]
@@ -97,12 +97,12 @@ mod tests {
     #[test]
     fn legacy_log_targets_are_translated_to_crate_names() {
         let filter = with_crate_targets(
-            "info,ottla::raft=debug,ottla::cluster::port=off,ottla_log=warn,ottla=info",
+            "info,ottla::raft=debug,ottla::cluster::port=off,ottla_log=warn,ottla=info,ottla_web=off",
         );
         assert_eq!(
             filter,
             "info,ottla_raft=debug,ottla_flush::disk_full=debug,ottla_flush::flusher=debug,\
-             ottla_rpc::port=off,ottla_log=warn,ottla=info"
+             ottla_rpc::port=off,ottla_log=warn,ottla=info,ottla_http_server=off"
         );
     }
 }

@@ -6,8 +6,8 @@ use std::{fs, io};
 use clap::Command;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
-use ottla_command::exit::Exit;
-use ottla_command::notice;
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::notice;
 
 /// Write a man page for each command.
 #[derive(Debug, clap::Args)]

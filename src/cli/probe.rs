@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use http_body_util::Full;
 use hyper::{Request, header};
-use ottla_command::exit::Exit;
-use ottla_command::notice;
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::notice;
 use ottla_config::HostPort;
-use ottla_http::client;
+use ottla_http_client::client;
 use ottla_net::{Connection, Network, TokioNetwork};
 use ottla_security::tls;
 

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use ottla_broker::repair::{CorruptLog, RepairError, RepairOptions, RepairReport, repair};
-use ottla_command::connect::{Failure, Format, finish};
-use ottla_command::exit::Exit;
-use ottla_command::json::with_deprecated_keys;
-use ottla_command::output::{print_json, print_table, print_text};
-use ottla_command::{notice, value};
+use ottla_cli_common::connect::{Failure, Format, finish};
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::json::with_deprecated_keys;
+use ottla_cli_common::output::{print_json, print_table, print_text};
+use ottla_cli_common::{notice, value};
 use ottla_log::Hole;
 use serde_json::json;
 

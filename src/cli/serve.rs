@@ -9,17 +9,17 @@ use futures::future::OptionFuture;
 use ottla_base::clock::SystemClock;
 use ottla_base::flaws::Flaws;
 use ottla_broker::{Broker, Env, Tuning, watchdog};
-use ottla_command::exit::Exit;
-use ottla_command::output::print_text;
-use ottla_command::{notice, value};
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::output::print_text;
+use ottla_cli_common::{notice, value};
 use ottla_config::{Config, Flag, kafka_hint};
 use ottla_console as console;
 use ottla_gateway::Gateway;
+use ottla_http_server::port::OpenPort;
 use ottla_link::{Links, ProfileDirectory};
 use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
 use ottla_net::TokioNetwork;
 use ottla_server::Loggers;
-use ottla_web::port::OpenPort;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -155,8 +155,8 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
     config.limits.connections = fit_connections(config.limits.connections, budget);
     let mut options = disk_options(&config);
     options.open_files = budget.cached_files(options.open_files, config.limits.connections);
-    let store = ottla_cloud::check_outside(&config.storage, &config.broker.data_dir)
-        .and_then(|()| ottla_cloud::open(&config.storage));
+    let store = ottla_bucket_backends::check_outside(&config.storage, &config.broker.data_dir)
+        .and_then(|()| ottla_bucket_backends::open(&config.storage));
     let store = match store {
         Ok(store) => store,
         Err(error) => {

@@ -11,8 +11,8 @@ mod states;
 mod system;
 
 use clap::Subcommand;
-use ottla_command::connect;
-use ottla_command::exit::Exit;
+use ottla_cli_common::connect;
+use ottla_cli_common::exit::Exit;
 
 /// Collect diagnostics for troubleshooting.
 #[derive(Debug, clap::Args)]

@@ -6,8 +6,8 @@ mod find;
 mod why;
 
 use clap::Subcommand;
-use ottla_command::connect;
-use ottla_command::exit::Exit;
+use ottla_cli_common::connect;
+use ottla_cli_common::exit::Exit;
 use ottla_state::access::Permission;
 
 /// Manage ACLs.

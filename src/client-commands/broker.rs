@@ -6,10 +6,10 @@ mod requests;
 
 use clap::Subcommand;
 pub use logger::ROOT_LOGGER;
-use ottla_admin::cluster_status::fetch_detailed_health;
-use ottla_command::connect::{self, Connect, Failure, Format};
-use ottla_command::exit::Exit;
-use ottla_command::output::{print_json, print_table};
+use ottla_admin_client::cluster_status::fetch_detailed_health;
+use ottla_cli_common::connect::{self, Connect, Failure, Format};
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::output::{print_json, print_table};
 use serde_json::json;
 
 /// List brokers, and manage their configs and log levels.

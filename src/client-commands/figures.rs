@@ -1,7 +1,7 @@
 //! Formats sizes, counts and rates for tables. No figure contains a space, so that scripts can split
 //! a row into fields.
 
-use ottla_admin::activity::Traffic;
+use ottla_admin_client::activity::Traffic;
 use serde_json::Value;
 
 const BYTE_UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];

@@ -12,8 +12,8 @@ pub(super) mod reset;
 
 use clap::Subcommand;
 pub use describe::json;
-use ottla_command::connect;
-use ottla_command::exit::Exit;
+use ottla_cli_common::connect;
+use ottla_cli_common::exit::Exit;
 
 /// Manage consumer groups and their offsets.
 #[derive(Debug, clap::Args)]

@@ -2,16 +2,16 @@
 //! and times without a zone. Arguments are recognized by their ids, so commands need no code for it.
 
 use clap::{ArgMatches, Command, FromArgMatches};
-use ottla_admin::cluster_status::topic_names;
-use ottla_admin::configs::{suggest_group_config, suggest_topic_config};
-use ottla_admin::groups::all_groups;
+use ottla_admin_client::cluster_status::topic_names;
+use ottla_admin_client::configs::{suggest_group_config, suggest_topic_config};
+use ottla_admin_client::groups::all_groups;
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::notice;
+use ottla_cli_common::suggest::closest;
+use ottla_cli_common::times::lacks_zone;
+use ottla_cli_common::value::shown;
 use ottla_client::Client;
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::exit::Exit;
-use ottla_command::notice;
-use ottla_command::suggest::closest;
-use ottla_command::times::lacks_zone;
-use ottla_command::value::shown;
 use ottla_config::lenient;
 
 /// What the user typed.

@@ -10,9 +10,9 @@ mod remove;
 mod reverse;
 mod verify;
 
-use ottla_admin::links::Action;
-use ottla_command::connect;
-use ottla_command::exit::Exit;
+use ottla_admin_client::links::Action;
+use ottla_cli_common::connect;
+use ottla_cli_common::exit::Exit;
 
 /// Mirror another cluster's topics with the same offsets, and move applications here.
 ///

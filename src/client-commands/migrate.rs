@@ -8,8 +8,8 @@ mod inventory;
 mod source;
 
 use clap::Subcommand;
-use ottla_command::connect;
-use ottla_command::exit::Exit;
+use ottla_cli_common::connect;
+use ottla_cli_common::exit::Exit;
 
 /// Migrate from Apache Kafka.
 ///

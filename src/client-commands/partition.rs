@@ -13,8 +13,8 @@ mod selection;
 mod throttle;
 
 use clap::Subcommand;
-use ottla_command::connect;
-use ottla_command::exit::Exit;
+use ottla_cli_common::connect;
+use ottla_cli_common::exit::Exit;
 
 /// Reassign partitions and move their leaders.
 #[derive(Debug, clap::Args)]

@@ -1,11 +1,11 @@
 //! `ottla profile ...`: saves connection settings under a name.
 
 use clap::Subcommand;
-use ottla_command::connect::{self, Connect, Failure, Format};
-use ottla_command::exit::Exit;
-use ottla_command::login::{Login, Profile, ProfileName, Profiles};
-use ottla_command::notice;
-use ottla_command::output::{print_json, print_table, print_text};
+use ottla_cli_common::connect::{self, Connect, Failure, Format};
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::login::{Login, Profile, ProfileName, Profiles};
+use ottla_cli_common::notice;
+use ottla_cli_common::output::{print_json, print_table, print_text};
 use serde_json::{Value, json};
 
 /// Manage named profiles: the addresses and credentials of clusters.

@@ -4,7 +4,7 @@
 use std::io::Read;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
-use ottla_command::notice;
+use ottla_cli_common::notice;
 
 const BYTES: &str = "{prefix} [{wide_bar}] {binary_bytes} of {binary_total_bytes}, {eta} left";
 const BYTES_SO_FAR: &str = "{prefix} {binary_bytes}, {binary_bytes_per_sec}";

@@ -9,8 +9,8 @@ mod start;
 mod work;
 
 use clap::Subcommand;
-use ottla_command::connect;
-use ottla_command::exit::Exit;
+use ottla_cli_common::connect;
+use ottla_cli_common::exit::Exit;
 
 /// Manage queues (share groups) and run workers.
 #[derive(Debug, clap::Args)]

@@ -11,8 +11,8 @@ use std::io::{self, Write};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use ottla_input::json::problem;
 use ottla_protocol::record::{Header, Record};
+use ottla_record_input::json::problem;
 use serde::de::IgnoredAny;
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -198,7 +198,7 @@ fn problem_with_field(json: &[u8], error: &serde_json::Error) -> String {
         }
         Some(path) => format!(
             "{why}, in `{}`",
-            ottla_command::value::shown(&path.chars().take(100).collect::<String>())
+            ottla_cli_common::value::shown(&path.chars().take(100).collect::<String>())
         ),
         None => why,
     }

@@ -15,8 +15,8 @@ pub(crate) mod survey;
 
 use clap::Subcommand;
 pub(crate) use common::{subject, version};
-use ottla_command::connect;
-use ottla_command::exit::Exit;
+use ottla_cli_common::connect;
+use ottla_cli_common::exit::Exit;
 
 /// Manage the schema registry.
 ///

@@ -1,6 +1,6 @@
 //! The signals that request a graceful shutdown of a command.
 
-use ottla_command::connect::Failure;
+use ottla_cli_common::connect::Failure;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Listens for Ctrl-C and SIGTERM.

@@ -17,8 +17,8 @@ mod trim;
 mod usage;
 
 use clap::Subcommand;
-use ottla_command::connect;
-use ottla_command::exit::Exit;
+use ottla_cli_common::connect;
+use ottla_cli_common::exit::Exit;
 
 /// Manage topics.
 #[derive(Debug, clap::Args)]

@@ -5,8 +5,8 @@ mod describe;
 mod list;
 
 use clap::Subcommand;
-use ottla_command::connect;
-use ottla_command::exit::Exit;
+use ottla_cli_common::connect;
+use ottla_cli_common::exit::Exit;
 
 /// List, describe and abort transactions.
 #[derive(Debug, clap::Args)]

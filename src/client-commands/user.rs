@@ -4,14 +4,14 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use ottla_admin::consent::Consent;
-use ottla_admin::impact;
-use ottla_admin::users::{delete_password, describe, mechanisms, set_password};
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::impact;
+use ottla_admin_client::users::{delete_password, describe, mechanisms, set_password};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::output::{print_json, print_product, print_table};
+use ottla_cli_common::{connect, value};
 use ottla_client::{Client, read_secret, secret};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::exit::Exit;
-use ottla_command::output::{print_json, print_product, print_table};
-use ottla_command::{connect, value};
 use ottla_security::scram;
 use serde_json::json;
 

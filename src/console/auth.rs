@@ -6,15 +6,15 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use ottla_admin_port::PeerAddress;
+use ottla_cli_common::connect::Failure;
 use ottla_client::{ClientError, Login};
-use ottla_command::connect::Failure;
 use ottla_config::Mechanism;
 
 use crate::layout;
 use crate::login_limits::{DisconnectSignal, LoginLimits};
 use crate::page_request::PageRequest;
 use crate::sessions::Sessions;
-use ottla_web::site::Site;
+use ottla_http_server::site::Site;
 
 const TIMEOUT: Duration = Duration::from_secs(6);
 

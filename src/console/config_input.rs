@@ -1,7 +1,7 @@
 //! Config values as they are typed into forms. A retention needs a unit, because `30` typed over
 //! `7d` would mean 30 milliseconds. Programs may post plain numbers, as they may with the CLI.
 
-use ottla_admin::configs::{humanize, parse_value};
+use ottla_admin_client::configs::{humanize, parse_value};
 use ottla_config::lenient;
 
 /// Returns the base unit and some examples, if `value` is a retention without a unit.

@@ -11,8 +11,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use futures::future::LocalBoxFuture;
 use maud::{Markup, html};
-use ottla_admin::impact::Impact;
-use ottla_command::connect::Failure;
+use ottla_admin_client::impact::Impact;
+use ottla_cli_common::connect::Failure;
 
 use crate::page_request::{INTERACTIVE, PageRequest, PageResponse, PageResult};
 use crate::show::{input, sentence, with_code};

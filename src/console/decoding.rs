@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla_admin::registry::Registry;
-use ottla_admin::serdes::{Decoded, MemoryBudget, Part, SchemaCache};
+use ottla_admin_client::registry::Registry;
+use ottla_admin_client::serdes::{Decoded, MemoryBudget, Part, SchemaCache};
 use ottla_protocol::record::Record;
 use ottla_schema::Warnings;
 use ottla_schema::framing::SchemaRef;

@@ -12,9 +12,9 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use maud::Markup;
 use ottla_admin_port::{PeerAddress, SMALL_BODY_BYTES, announced_bytes};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::exit::Exit;
 use ottla_client::ClientError;
-use ottla_command::connect::Failure;
-use ottla_command::exit::Exit;
 use tokio::time::timeout;
 
 use crate::auth::LoginHandler;
@@ -23,8 +23,8 @@ use crate::path_prefix::PathPrefix;
 use crate::routes::Route;
 use crate::sessions::{Session, Sessions, secret};
 use crate::{auth, layout, routes};
-use ottla_web::guard::{self, Access};
-use ottla_web::site::Site;
+use ottla_http_server::guard::{self, Access};
+use ottla_http_server::site::Site;
 
 /// The broker request timeout for changes.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_admin::group_offsets::{Partition, PartitionProgress};
+use ottla_admin_client::group_offsets::{Partition, PartitionProgress};
 use ottla_client::{Client, ClientError};
 use ottla_metrics::report::BrokerReport;
 use ottla_protocol::error_code::ErrorCode;

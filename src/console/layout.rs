@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 
 use crate::page_request::PageRequest;
-use ottla_web::guard::Access;
+use ottla_http_server::guard::Access;
 
 /// A section of the navigation.
 struct Section {

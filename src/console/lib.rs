@@ -35,7 +35,7 @@ use dispatcher::Dispatcher;
 use ottla_admin_port::{SMALL_BODY_BYTES, announced_bytes};
 use ottla_broker::Broker;
 use ottla_config::Config;
-use ottla_web::site::Site;
+use ottla_http_server::site::Site;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinSet, LocalSet};
 

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use maud::{Markup, html};
+use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
 use tokio::time::Instant;
 
 use crate::path_prefix::PathPrefix;
 use crate::sessions::Session;
-use ottla_web::guard::Access;
-use ottla_web::site::Site;
+use ottla_http_server::guard::Access;
+use ottla_http_server::site::Site;
 
 /// The number of list rows per page.
 const ROWS: usize = 50;

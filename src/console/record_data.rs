@@ -2,7 +2,7 @@
 //! never interpreted as HTML.
 
 use maud::{Markup, PreEscaped, html};
-use ottla_admin::json_tokens::{is_json, is_json_prefix};
+use ottla_admin_client::json_tokens::{is_json, is_json_prefix};
 use ottla_schema::framing::SchemaRef;
 
 use crate::binary;

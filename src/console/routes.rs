@@ -10,8 +10,8 @@ use crate::pages::{
     queue_create, queues, quotas, reset, slow, subject, subjects, topic, topics, transactions,
     users,
 };
-use ottla_web::guard::Access;
-use ottla_web::guard::Access::{Full, Look};
+use ottla_http_server::guard::Access;
+use ottla_http_server::guard::Access::{Full, Look};
 
 pub(super) struct Route {
     path: &'static str,

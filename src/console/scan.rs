@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use ottla_admin::record_filter::RecordFilter;
-use ottla_admin::serdes::{MemoryBudget, Part};
+use ottla_admin_client::record_filter::RecordFilter;
+use ottla_admin_client::serdes::{MemoryBudget, Part};
+use ottla_cli_common::connect::Failure;
 use ottla_client::aborted::AbortedBatchFilter;
 use ottla_client::{Batches, Client, ClientError, fetch_request, group_by_leader};
-use ottla_command::connect::Failure;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch::PartitionData;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;

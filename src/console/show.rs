@@ -2,9 +2,9 @@
 //! interpolated text.
 
 use maud::{Markup, Render, html};
-use ottla_command::position::Position;
-use ottla_command::times::parse_time;
-pub(super) use ottla_command::times::{format_span as span, format_time as time};
+use ottla_cli_common::position::Position;
+use ottla_cli_common::times::parse_time;
+pub(super) use ottla_cli_common::times::{format_span as span, format_time as time};
 
 use crate::page_request::link;
 

@@ -3,8 +3,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use ottla_admin::serdes::Part;
-use ottla_input::{ConvertError, Converter};
+use ottla_admin_client::serdes::Part;
+use ottla_record_input::{ConvertError, Converter};
 
 use crate::error::{ApiError, ApiResult, SCHEMA_MISMATCH, TOO_LARGE};
 use crate::request::Request;

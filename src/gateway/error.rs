@@ -3,13 +3,13 @@
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use ottla_admin::registry::RegistryError;
-use ottla_admin::serdes::Shortage;
+use ottla_admin_client::registry::RegistryError;
+use ottla_admin_client::serdes::Shortage;
+use ottla_cli_common::connect::Failure;
 use ottla_client::ClientError;
-use ottla_command::connect::Failure;
+use ottla_http_server::auth::CHALLENGE;
+use ottla_http_server::body::BodyError;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_web::auth::CHALLENGE;
-use ottla_web::body::BodyError;
 use serde_json::{Map, Value};
 
 pub(crate) const BAD_REQUEST: u32 = 400;

@@ -1,7 +1,7 @@
 //! The committed offsets of a consumer group.
 
 use axum::response::Response;
-use ottla_admin::group_offsets;
+use ottla_admin_client::group_offsets;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

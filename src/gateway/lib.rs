@@ -26,7 +26,7 @@ use std::sync::Arc;
 use dispatcher::Dispatcher;
 use ottla_broker::Broker;
 use ottla_config::Config;
-use ottla_web::port::{OpenPort, PortSettings};
+use ottla_http_server::port::{OpenPort, PortSettings};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 

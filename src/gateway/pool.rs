@@ -6,15 +6,15 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_admin::serdes::{MemoryBudget, SchemaCache};
+use ottla_admin_client::serdes::{MemoryBudget, SchemaCache};
 use ottla_base::sync::Mutex;
+use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, ClientError, Login};
-use ottla_command::connect::Failure;
 use ottla_config::Mechanism;
+use ottla_http_server::auth::Authorization;
+use ottla_http_server::port::connections_max;
+use ottla_http_server::site::Site;
 use ottla_net::BoxFuture;
-use ottla_web::auth::Authorization;
-use ottla_web::port::connections_max;
-use ottla_web::site::Site;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 

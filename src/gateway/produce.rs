@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use axum::response::Response;
 use bytes::Bytes;
-use ottla_admin::serdes::Part;
-use ottla_input::decoded::to_utf_8;
-use ottla_input::json::syntax_error;
-use ottla_input::table::Table;
-use ottla_input::{Converter, preview};
+use ottla_admin_client::serdes::Part;
+use ottla_record_input::decoded::to_utf_8;
+use ottla_record_input::json::syntax_error;
+use ottla_record_input::table::Table;
+use ottla_record_input::{Converter, preview};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};

@@ -9,13 +9,13 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use ottla_client::aborted::AbortedBatchFilter;
 use ottla_client::{Batches, ClientError, Connection, OffsetSpec, RETRY_PAUSE, fetch_request};
+use ottla_http_server::body::{BodyLimits, Reservation};
 use ottla_net::BoxFuture;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::FetchResponse;
 use ottla_protocol::messages::fetch::PartitionData;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::record::{Record, read_records};
-use ottla_web::body::{BodyLimits, Reservation};
 use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, sleep_until, timeout_at};
 

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use ottla_admin::serdes::{Decoded, Part, SchemaCache};
+use ottla_admin_client::serdes::{Decoded, Part, SchemaCache};
 use ottla_client::Client;
 use ottla_protocol::record::Record;
 use ottla_schema::Warnings;

@@ -3,8 +3,8 @@
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use ottla_client::Acknowledge;
+use ottla_http_server::guard::Access;
 use ottla_net::BoxFuture;
-use ottla_web::guard::Access;
 
 use crate::error::{ApiError, ApiResult, NOT_FOUND};
 use crate::request::{Request, json_response};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_admin::links::Patterns;
+use ottla_admin_client::links::Patterns;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{PartitionId, PartitionIndex, ProducerId, TopicId};
 use ottla_base::sync::Mutex;

@@ -6,7 +6,7 @@ pub(crate) mod failover;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use ottla_admin::links::MirrorState;
+use ottla_admin_client::links::MirrorState;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{Offset, PartitionId, PartitionIndex, Term, TopicId};
 use ottla_controller::leadership::AT_ONCE;

@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_cli_common::connect::endpoints_of;
+use ottla_cli_common::login::{Profile, RegistryProfile};
 use ottla_client::Credentials;
-use ottla_command::connect::endpoints_of;
-use ottla_command::login::{Profile, RegistryProfile};
 use ottla_config::Config;
 use ottla_net::BoxFuture;
 

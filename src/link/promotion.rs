@@ -4,7 +4,7 @@ pub(crate) mod checks;
 pub(crate) mod finish;
 pub(crate) mod steps;
 
-use ottla_admin::links::MirrorState;
+use ottla_admin_client::links::MirrorState;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::ProducerId;
 use ottla_client::Client;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use ottla_admin::links::{MirrorState, Progress, SyncStatus};
+use ottla_admin_client::links::{MirrorState, Progress, SyncStatus};
 use ottla_base::ids::TopicId;
 use ottla_metrics::LinkStats;
 use ottla_state::links::MirrorPhase;

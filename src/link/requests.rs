@@ -9,7 +9,7 @@ mod reverse;
 
 use configure::{alter, create, delete, set_paused};
 use decision::Decision;
-use ottla_admin::links::{Action, LinkRequest, Outcome};
+use ottla_admin_client::links::{Action, LinkRequest, Outcome};
 use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 
 use crate::environment::{Environment, find_link};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::links::SyncStatus;
+use ottla_admin_client::links::SyncStatus;
 use ottla_base::ids::PartitionId;
 use ottla_base::sync::Mutex;
 use tokio::sync::Notify;

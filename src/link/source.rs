@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::links::MirrorState;
+use ottla_admin_client::links::MirrorState;
 use ottla_base::ids::{PartitionId, TopicId};
 use ottla_client::{Client, ClientError, Connection};
 use ottla_protocol::api::ApiKey;

@@ -1,8 +1,8 @@
 //! The links of a source that is an Ottla cluster.
 
-use ottla_admin::links::{self, LinkStatus, MirrorState, MirrorStatus};
+use ottla_admin_client::links::{self, LinkStatus, MirrorState, MirrorStatus};
+use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 

@@ -1,7 +1,9 @@
 //! Adds up the brokers' reports about a link.
 
 use futures::future::join_all;
-use ottla_admin::links::{LinkStatus, MirrorState, MirrorStatus, Progress, Settings, SyncStatus};
+use ottla_admin_client::links::{
+    LinkStatus, MirrorState, MirrorStatus, Progress, Settings, SyncStatus,
+};
 use ottla_base::ids::TopicId;
 use ottla_state::links::{Link, SchemaSync};
 

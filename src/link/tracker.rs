@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use ottla_admin::links::{MirrorState, Progress};
+use ottla_admin_client::links::{MirrorState, Progress};
 use ottla_base::ids::{Offset, PartitionId};
 use ottla_base::sync::Mutex;
 use ottla_replica::Replica;

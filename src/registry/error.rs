@@ -1,7 +1,7 @@
 //! The registry's errors. The HTTP status is the first three digits of the code.
 
-use ottla_budget::Shortage;
 use ottla_schema::{InvalidSchema, TooComplex};
+use ottla_schema_budget::Shortage;
 
 pub(crate) const BAD_REQUEST: u32 = 400;
 pub(crate) const FORBIDDEN: u32 = 40301;

@@ -7,14 +7,14 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
+use ottla_http_server::auth::{AuthError, Authenticator, Authorization, CHALLENGE};
+use ottla_http_server::body::{BodyLimits, media_type};
+use ottla_http_server::site::Site;
+use ottla_http_server::{Handler, Peer, guard};
 use ottla_net::BoxFuture;
 use ottla_security::Principal;
 use ottla_server::Context;
 use ottla_server::schemas::RegistryRequest;
-use ottla_web::auth::{AuthError, Authenticator, Authorization, CHALLENGE};
-use ottla_web::body::{BodyLimits, media_type};
-use ottla_web::site::Site;
-use ottla_web::{Handler, Peer, guard};
 
 use crate::error::{ApiError, ApiResult, FORBIDDEN, UNAVAILABLE};
 use crate::request::split_target;

@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 use ottla_broker::Broker;
 use ottla_config::Config;
-use ottla_web::port::{OpenPort, PortSettings};
+use ottla_http_server::port::{OpenPort, PortSettings};
 use service::Registry;
 use tokio::runtime::Handle;
 

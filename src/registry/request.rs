@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_budget::Reservation;
+use ottla_http_server::target::Target;
 use ottla_schema::{Budget, Incompatibility, Schema};
+use ottla_schema_budget::Reservation;
 use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 use ottla_state::schemas::names::{DEFAULT_CONTEXT, context_of, qualify, split};
 use ottla_state::schemas::{SchemaChange, SchemaStore, StoredSchema, Version};
-use ottla_web::target::Target;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -4,15 +4,15 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_budget::Reservation;
 use ottla_controller::handle::ChangeError;
+use ottla_http_server::target::Target;
 use ottla_net::BoxFuture;
+use ottla_schema_budget::Reservation;
 use ottla_server::Context;
 use ottla_server::schemas::{RegistryApi, RegistryRequest, WorkQueue};
 use ottla_state::metadata::{ClusterMetadata, Record};
 use ottla_state::schemas::names::{context_of, qualify};
 use ottla_state::schemas::{REGISTRY_BYTES_MAX, SchemaChange, SchemaStore, StoredSchema};
-use ottla_web::target::Target;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 

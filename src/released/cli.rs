@@ -47,11 +47,11 @@ pub mod config {
     pub use ottla_cli::config::{Args, LoadError, environment, load, run};
 }
 pub mod connect {
-    pub use ottla_command::connect::{
+    pub use ottla_cli_common::connect::{
         Brokers, Connect, DEFAULT_PORT, DEFAULT_TIMEOUT, Failure, Format, brokers, config, finish,
         run, seconds, setting,
     };
-    pub use ottla_command::output::stream::{print_json, print_table, print_text};
+    pub use ottla_cli_common::output::stream::{print_json, print_table, print_text};
 }
 pub mod consume {
     pub use ottla_client_commands::consume::{Args, run};
@@ -66,10 +66,10 @@ pub mod doctor {
     pub use ottla_cli::doctor::{Args, run};
 }
 pub mod escape {
-    pub use ottla_command::escape::{escape, unescape};
+    pub use ottla_cli_common::escape::{escape, unescape};
 }
 pub mod exit {
-    pub use ottla_command::exit::Exit;
+    pub use ottla_cli_common::exit::Exit;
 }
 pub mod group {
     pub use ottla_client_commands::group::{Args, run};
@@ -78,7 +78,7 @@ pub mod logging {
     pub use ottla_cli::logging::init;
 }
 pub mod login {
-    pub use ottla_command::login::{Login, Profile, ProfileName, Profiles, escaped};
+    pub use ottla_cli_common::login::{Login, Profile, ProfileName, Profiles, escaped};
 }
 pub mod man {
     pub use ottla_cli::man::{Args, run};
@@ -90,7 +90,7 @@ pub mod partition {
     pub use ottla_client_commands::partition::{Args, run};
 }
 pub mod position {
-    pub use ottla_command::position::Position;
+    pub use ottla_cli_common::position::Position;
 }
 pub mod probe {
     pub use ottla_cli::probe::{Args, run};
@@ -132,7 +132,7 @@ pub mod user {
     pub use ottla_client_commands::user::{Args, run};
 }
 pub mod value {
-    pub use ottla_command::value::{
+    pub use ottla_cli_common::value::{
         acks, address, find_word, group, ip, keyword, lookalike, name, normalize_path, number,
         one_of, shell_quote, shown, topic, transactional_id, user, with_lenient_parsing, word,
     };

@@ -2,7 +2,7 @@
 
 pub use ottla_security::{ADMIN, Principal, Security};
 
-pub use ottla_http::otlp::Collector;
+pub use ottla_http_client::otlp::Collector;
 
 pub mod audit {
     pub use ottla_security::audit::{Audit, Event, rfc_3339};

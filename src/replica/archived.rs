@@ -6,13 +6,13 @@ use std::task::{Context, Poll, Waker};
 
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{Offset, Timestamp};
+use ottla_bucket::{ArchiveReader, ArchiveView, ArchivedBatches, StoreError};
 use ottla_flush::blocking::on_bulk_lane;
 use ottla_log::disk::BulkLane;
 use ottla_log::object::{FoundRecord, find_record};
 use ottla_log::{Log, ReadError, TimedOffset};
 use ottla_protocol::batch::BatchHeader;
 use ottla_state::archive::{ArchiveKind, ArchiveState};
-use ottla_store::{ArchiveReader, ArchiveView, ArchivedBatches, StoreError};
 use tokio::time::{Duration, timeout};
 
 use crate::read_failure::ReadFailure;

@@ -1,8 +1,8 @@
 //! The error of a read from a replica.
 
+use ottla_bucket::StoreError;
 use ottla_flush::blocking::DiskStopped;
 use ottla_log::ReadError;
-use ottla_store::StoreError;
 
 /// Why a read failed.
 #[derive(Debug, thiserror::Error)]

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{Offset, PartitionId, ProducerId, Term, Timestamp};
 use ottla_base::sync::{Mutex, order};
+use ottla_bucket::ArchiveReader;
 use ottla_flush::Flusher;
 use ottla_flush::blocking::on_disk;
 use ottla_log::cleaned::CompactionTarget;
@@ -23,7 +24,6 @@ use ottla_state::producer_state::ExpiredProducer;
 use ottla_state::topic_config::{Durability, TopicConfig};
 use ottla_state::transaction_state::TransactionalProducer;
 use ottla_state::{CommittedEntry, Payload, StateMachine};
-use ottla_store::ArchiveReader;
 use tokio::time::{Duration, Instant};
 
 use crate::proposals::ProposalTracker;

@@ -9,8 +9,8 @@ use ottla_base::ids::Timestamp;
 use ottla_base::sync::Mutex;
 use ottla_config::Oauth;
 use ottla_config::reloaded::Reloaded;
-use ottla_http::client;
-use ottla_http::client::{Endpoint, HttpError, RoutingPolicy};
+use ottla_http_client::client;
+use ottla_http_client::client::{Endpoint, HttpError, RoutingPolicy};
 use tokio::time::Instant;
 
 use crate::token::{Claims, KeySet, TokenError};

@@ -10,7 +10,7 @@ use ottla_config::{
     CertificateFiles, ClientCertificates, Config, Listener, Mechanism, PeerTls, PrincipalRules,
     reloaded,
 };
-use ottla_http::otlp::Collector;
+use ottla_http_client::otlp::Collector;
 use ottla_metrics::SecurityMetrics;
 use ottla_net::{Connection, Network};
 use subtle::ConstantTimeEq as _;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use ottla_archive::Archiver;
+use ottla_archiver::Archiver;
 use ottla_base::clock::Clock;
 use ottla_base::ids::{BrokerId, TopicId};
 use ottla_base::sync::Mutex;

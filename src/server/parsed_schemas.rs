@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_budget::{CacheKey, CachedSchema, MemoryBudget, Reservation};
 use ottla_schema::{
     DEPENDENCIES_MAX, DEPENDENCY_BYTES_MAX, Dependency, InvalidSchema, Schema, Strictness,
 };
+use ottla_schema_budget::{CacheKey, CachedSchema, MemoryBudget, Reservation};
 use ottla_state::schemas::names::{context_of, qualify};
 use ottla_state::schemas::{Reference, SchemaStore, StoredSchema};
 

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use ottla_budget::MemoryBudget;
 use ottla_net::BoxFuture;
+use ottla_schema_budget::MemoryBudget;
 use ottla_security::Principal;
 use ottla_state::schemas::SchemaStore;
 use ottla_state::schemas::names::{context_of, qualify};

@@ -104,7 +104,7 @@ fn write_command(page: &mut String, name: &str, command: &Command, shared: &[Str
 #[test]
 fn the_command_reference_is_current() {
     let shared = argument_rows(
-        &<ottla_command::connect::Connect as clap::Args>::augment_args(Command::new("shared")),
+        &<ottla_cli_common::connect::Connect as clap::Args>::augment_args(Command::new("shared")),
     );
     let mut page = format!("# Commands\n\n## Connection options\n{}", table(&shared));
     for command in ottla_cli::Cli::command().get_subcommands() {

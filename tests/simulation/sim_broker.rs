@@ -7,12 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla_archive::restore_request::{RestoreOptions, restore_cluster};
-use ottla_archive::topic_copy::{CopyRequest, copy_topic, find_source};
+use ottla_archiver::restore_request::{RestoreOptions, restore_cluster};
+use ottla_archiver::topic_copy::{CopyRequest, copy_topic, find_source};
 use ottla_base::clock::{Clock, SystemClock};
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{PartitionId, ReplicaId, Term, Timestamp};
 use ottla_broker::{Broker, Env, Tuning};
+use ottla_bucket::ObjectStore;
 use ottla_config::{Config, Durability};
 use ottla_controller::leadership::{Transfer, hand_over_when_drained};
 use ottla_coordinator::CoordinatorFaultHook;
@@ -24,7 +25,6 @@ use ottla_server::Context;
 use ottla_state::access::{AccessChange, Acl, Operation, Pattern, Permission, ResourceType};
 use ottla_state::groups::shard::GroupShard;
 use ottla_state::metadata::Record;
-use ottla_store::ObjectStore;
 use tokio::sync::{Notify, watch};
 
 use crate::bugs::{Bug, BuggyDisk};

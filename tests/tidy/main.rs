@@ -58,14 +58,14 @@ const THREAD_PLACES: [&str; 1] = ["log/disk/mmap/lanes.rs"];
 /// Files that may read the system clock. All others use the runtime's clock, which simulations
 /// control.
 const CLOCK_PLACES: &[&str] = &[
-    "admin/",
+    "admin-client/",
     "base/clock.rs",
     "base/sync/contention.rs",
     "bench/",
     "cli/",
     "client-commands/",
     "client/",
-    "command/",
+    "cli-common/",
     "console/",
 ];
 /// Files that may spawn a task outside a `JoinSet`, each with the reason why the task cannot leak.
@@ -409,7 +409,7 @@ const STREAM_PLACES: &[&str] = &[
     "client-commands/consume/",
     "cli/lib.rs",
     "client-commands/produce/",
-    "command/output.rs",
+    "cli-common/output.rs",
 ];
 
 /// A failed write must neither panic nor turn a command's result into success.
@@ -426,7 +426,7 @@ fn unguarded_output(source: &Source) -> Vec<String> {
             "stream::print_table",
         ]);
     }
-    let advice = "use `notice!`, `print_text` or `print_product` of src/command/output.rs";
+    let advice = "use `notice!`, `print_text` or `print_product` of src/cli-common/output.rs";
     let found = banned.iter().flat_map(|word| words(&source.shipped, word));
     found.map(|position| source.at(position, advice)).collect()
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, Endpoint};
-use ottla_command::connect::Failure;
 
 use crate::setup::{TopicArgs, distribute};
 

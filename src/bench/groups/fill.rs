@@ -4,10 +4,10 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_text};
+use ottla_cli_common::value;
 use ottla_client::{Connection, RETRY_PAUSE};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_text};
-use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::offset_fetch::OffsetFetchRequestGroup;
 use ottla_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse};

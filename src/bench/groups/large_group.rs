@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use ottla_base::sync::Mutex;
+use ottla_cli_common::connect::{Connect, Failure, Format, seconds};
+use ottla_cli_common::output::{print_json, print_text};
+use ottla_cli_common::value;
 use ottla_client::{Client, Connection, Endpoint};
-use ottla_command::connect::{Connect, Failure, Format, seconds};
-use ottla_command::output::{print_json, print_text};
-use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::DescribeGroupsRequest;
 use ottla_protocol::value::Text;

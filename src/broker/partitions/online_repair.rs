@@ -16,6 +16,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use ottla_base::ids::{BrokerId, PartitionId};
 use ottla_base::sync::Mutex;
+use ottla_bucket::{ArchiveReader, ArchiveView};
 use ottla_controller::handle::ControllerHandle;
 use ottla_controller::leadership::hand_over;
 use ottla_flush::blocking::on_disk;
@@ -26,7 +27,6 @@ use ottla_raft::Node;
 use ottla_raft::transport::lending::borrow;
 use ottla_raft::transport::link::Link;
 use ottla_replica::{Replica, ReplicaSet};
-use ottla_store::{ArchiveReader, ArchiveView};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 

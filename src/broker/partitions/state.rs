@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ottla_archive::Archiver;
+use ottla_archiver::Archiver;
 use ottla_base::clock::Clock;
 use ottla_base::ids::{PartitionId, Term};
 use ottla_base::sync::Mutex;
@@ -47,7 +47,7 @@ pub(crate) struct Partitions {
     pub(crate) queues: Arc<Queues>,
     pub(crate) archive: Arc<Archiver>,
     pub(crate) links: Arc<std::sync::OnceLock<std::sync::Weak<dyn ottla_server::LinkApi>>>,
-    pub(crate) schema_memory: ottla_budget::MemoryBudget,
+    pub(crate) schema_memory: ottla_schema_budget::MemoryBudget,
     pub(crate) group_setup: GroupSetup,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) replica_repair: Arc<online_repair::ReplicaRepair>,

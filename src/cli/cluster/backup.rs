@@ -1,13 +1,13 @@
 //! `ottla cluster backup`.
 
-use ottla_admin::backups::{BackupCatalog, keep_deleted_text};
-use ottla_admin::storage_operation::{ALL_SCOPES, StorageOperation};
-use ottla_admin::storage_status::restorable_text;
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::host::units::now_ms;
-use ottla_command::output::{print_json, print_table, print_text};
-use ottla_command::times::format_time;
-use ottla_command::value;
+use ottla_admin_client::backups::{BackupCatalog, keep_deleted_text};
+use ottla_admin_client::storage_operation::{ALL_SCOPES, StorageOperation};
+use ottla_admin_client::storage_status::restorable_text;
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::host::units::now_ms;
+use ottla_cli_common::output::{print_json, print_table, print_text};
+use ottla_cli_common::times::format_time;
+use ottla_cli_common::value;
 use serde_json::json;
 
 use super::operation_output::{

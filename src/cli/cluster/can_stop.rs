@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_admin::broker_probe::{avoid_degraded, report_of};
-use ottla_admin::cluster_status::{describe, list_reassignments, of_metadata, partitions};
-use ottla_admin::health::{Partition, Reassignment};
+use ottla_admin_client::broker_probe::{avoid_degraded, report_of};
+use ottla_admin_client::cluster_status::{describe, list_reassignments, of_metadata, partitions};
+use ottla_admin_client::health::{Partition, Reassignment};
+use ottla_cli_common::connect::{Connect, Failure, seconds};
+use ottla_cli_common::output::print_text;
+use ottla_cli_common::{notice, value};
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::{Connect, Failure, seconds};
-use ottla_command::output::print_text;
-use ottla_command::{notice, value};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_quorum::{
     DescribeQuorumRequestPartition, DescribeQuorumRequestTopic,

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use ottla_command::connect::{DEFAULT_PORT, Failure};
-use ottla_command::output::print_text;
-use ottla_command::value;
-use ottla_command::value::shell_quote;
+use ottla_cli_common::connect::{DEFAULT_PORT, Failure};
+use ottla_cli_common::output::print_text;
+use ottla_cli_common::value;
+use ottla_cli_common::value::shell_quote;
 use ottla_config::{HostPort, lenient};
 use ottla_security::tls::server_name;
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use ottla_admin::cluster_status::{BROKER_RESOURCE, fetch_health};
-use ottla_admin::configs::{DELETE, SET};
+use ottla_admin_client::cluster_status::{BROKER_RESOURCE, fetch_health};
+use ottla_admin_client::configs::{DELETE, SET};
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::output::print_text;
+use ottla_cli_common::{notice, value};
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::output::print_text;
-use ottla_command::{notice, value};
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_state::metadata::configs::DRAIN;

@@ -1,10 +1,10 @@
 //! The output that `ottla cluster backup`, `verify` and `erase` share.
 
-use ottla_admin::storage_operation::OperationReport;
+use ottla_admin_client::storage_operation::OperationReport;
 use ottla_base::printable::shown;
-use ottla_command::connect::Failure;
-use ottla_command::notice;
-use ottla_command::output::{print_table, print_text};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::notice;
+use ottla_cli_common::output::{print_table, print_text};
 
 pub(super) fn print_progress(line: &str) {
     notice!("ottla: {}", shown(line));

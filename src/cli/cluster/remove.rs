@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use ottla_admin::cluster_status::describe;
-use ottla_admin::consent::Consent;
+use ottla_admin_client::cluster_status::describe;
+use ottla_admin_client::consent::Consent;
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::UnregisterBrokerRequest;
 use tokio::time::sleep;

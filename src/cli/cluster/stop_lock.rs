@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use ottla_admin::cluster_status::describe;
+use ottla_admin_client::cluster_status::describe;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::join_group::JoinGroupRequestProtocol;

@@ -1,13 +1,13 @@
 //! `ottla cluster storage`.
 
-use ottla_admin::backups::keep_deleted_text;
-use ottla_admin::cluster_status::describe;
-use ottla_admin::storage_status::{
+use ottla_admin_client::backups::keep_deleted_text;
+use ottla_admin_client::cluster_status::describe;
+use ottla_admin_client::storage_status::{
     Ownership, StorageStatus, describe_any, fetch_ownership, fetch_storage, restorable_text,
 };
 use ottla_base::printable::shown;
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table, print_text};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_table, print_text};
 use serde_json::json;
 
 /// Show the status of the object store.

@@ -3,18 +3,18 @@
 
 use std::path::PathBuf;
 
-use ottla_admin::cluster_status::{BROKER_RESOURCE, fetch_health};
-use ottla_admin::configs::SET;
-use ottla_admin::consent::Consent;
-use ottla_admin::health::Partition;
+use ottla_admin_client::cluster_status::{BROKER_RESOURCE, fetch_health};
+use ottla_admin_client::configs::SET;
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::health::Partition;
 use ottla_base::ids::BrokerId;
 use ottla_broker::unsafe_recover::{NamedPartition, RecoveryPlan, unsafe_recover};
+use ottla_cli_common::connect::{Connect, Failure, Format, finish};
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::json::with_deprecated_keys;
+use ottla_cli_common::output::{print_json, print_table, print_text};
+use ottla_cli_common::{connect, notice, value};
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::{Connect, Failure, Format, finish};
-use ottla_command::exit::Exit;
-use ottla_command::json::with_deprecated_keys;
-use ottla_command::output::{print_json, print_table, print_text};
-use ottla_command::{connect, notice, value};
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::{IncrementalAlterConfigsRequest, OttlaDeclareBrokerLostRequest};
 use ottla_state::metadata::configs::DECLARE_LOST;

@@ -1,9 +1,9 @@
 //! `ottla cluster upgrade`.
 
-use ottla_admin::cluster_version::{ClusterVersions, fetch_cluster_versions};
-use ottla_admin::consent::Consent;
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::output::print_text;
+use ottla_admin_client::cluster_version::{ClusterVersions, fetch_cluster_versions};
+use ottla_admin_client::consent::Consent;
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::output::print_text;
 use ottla_protocol::extension::LEVEL_FEATURE;
 use ottla_protocol::messages::UpdateFeaturesRequest;
 use ottla_protocol::messages::update_features::FeatureUpdateKey;

@@ -1,11 +1,11 @@
 //! `ottla cluster verify`.
 
-use ottla_admin::backups::describe_topics;
-use ottla_admin::consent::Consent;
-use ottla_admin::storage_operation::{ALL_SCOPES, StorageOperation};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::print_json;
-use ottla_command::value;
+use ottla_admin_client::backups::describe_topics;
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::storage_operation::{ALL_SCOPES, StorageOperation};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::print_json;
+use ottla_cli_common::value;
 
 use super::operation_output::{
     check_problems, print_progress, print_results, uncovered_line, uncovered_topic,

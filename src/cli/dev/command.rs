@@ -5,9 +5,9 @@ use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use ottla_command::exit::Exit;
-use ottla_command::output::print_text;
-use ottla_command::{notice, value};
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::output::print_text;
+use ottla_cli_common::{notice, value};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 

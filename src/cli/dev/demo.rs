@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{LocalBoxFuture, select_all};
-use ottla_admin::serdes::Encoder;
-use ottla_command::connect::Failure;
+use ottla_admin_client::serdes::Encoder;
+use ottla_cli_common::connect::Failure;
 pub(super) use setup::set_up;
 pub(super) use target::DemoTarget;
 use tokio::time::sleep;

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use ottla_command::exit::Exit;
+use ottla_cli_common::exit::Exit;
 
 /// The reason why the cluster failed to start or stopped.
 #[derive(Debug, thiserror::Error)]

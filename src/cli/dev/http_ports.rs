@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 
-use ottla_command::connect::DEFAULT_PORT;
+use ottla_cli_common::connect::DEFAULT_PORT;
 
 /// The environment variables of the two addresses, each with the port that `auto` stands for.
 const PORTS: [(&str, u16); 2] = [

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use ottla_command::notice;
+use ottla_cli_common::notice;
 
 use super::error::DevError;
 

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use ottla_command::connect::DEFAULT_PORT;
-use ottla_command::notice;
-use ottla_command::value::shell_quote;
+use ottla_cli_common::connect::DEFAULT_PORT;
+use ottla_cli_common::notice;
+use ottla_cli_common::value::shell_quote;
 
 use super::error::DevError;
 use super::http_ports::HttpPorts;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use ottla_command::connect::{self, Failure};
-use ottla_command::exit::Exit;
-use ottla_command::output::print_text;
-use ottla_command::value;
+use ottla_cli_common::connect::{self, Failure};
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::output::print_text;
+use ottla_cli_common::value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 

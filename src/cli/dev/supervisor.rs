@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_command::notice;
+use ottla_cli_common::notice;
 use rustix::process::Signal;
 
 use super::brokers::{Brokers, Event};

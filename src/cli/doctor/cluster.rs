@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::cluster_status::{BROKER_RESOURCE, fetch_detailed_health};
-use ottla_admin::cluster_version::fetch_cluster_versions;
-use ottla_admin::health::Health;
+use ottla_admin_client::cluster_status::{BROKER_RESOURCE, fetch_detailed_health};
+use ottla_admin_client::cluster_version::fetch_cluster_versions;
+use ottla_admin_client::health::Health;
+use ottla_cli_common::host::units::now_ms;
 use ottla_client::{Client, ClientError};
-use ottla_command::host::units::now_ms;
 use ottla_protocol::extension::ENFORCE;
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;

@@ -1,10 +1,10 @@
 //! The arguments of `ottla doctor`, and its exit code.
 
 use clap::ValueEnum as _;
-use ottla_command::connect;
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::exit::Exit;
-use ottla_command::output::{print_json, print_text};
+use ottla_cli_common::connect;
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::output::{print_json, print_text};
 
 use super::examine::examine;
 use super::finding::{Check, Finding, Severity};

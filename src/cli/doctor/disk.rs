@@ -4,11 +4,11 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use ottla_command::host::probe;
-use ottla_command::host::probe::{Bounds, Speed, SyncLatencies};
-use ottla_command::host::units::in_units;
-use ottla_command::host::volume::Volume;
-use ottla_command::value::shell_quote;
+use ottla_cli_common::host::probe;
+use ottla_cli_common::host::probe::{Bounds, Speed, SyncLatencies};
+use ottla_cli_common::host::units::in_units;
+use ottla_cli_common::host::volume::Volume;
+use ottla_cli_common::value::shell_quote;
 use ottla_config::Config;
 use ottla_log::disk::Space;
 use ottla_log::space_for_batches;

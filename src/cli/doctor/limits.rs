@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ottla_command::host::units::in_units;
+use ottla_cli_common::host::units::in_units;
 use ottla_config::Config;
 use rustix::process::{Resource, getrlimit};
 

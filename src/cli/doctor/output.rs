@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use ottla_command::json::with_deprecated_keys;
-use ottla_command::value::shown;
+use ottla_cli_common::json::with_deprecated_keys;
+use ottla_cli_common::value::shown;
 use serde_json::{Value, json};
 
 use super::finding::{Finding, Severity};

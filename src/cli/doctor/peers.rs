@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::health::Health;
+use ottla_admin_client::health::Health;
 use ottla_config::Config;
 
 use super::cluster::{Cluster, Peer, PeerReport};

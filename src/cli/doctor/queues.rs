@@ -1,8 +1,8 @@
 //! Checks whether queues can lose jobs, or hold back retention.
 
-use ottla_admin::queues::risks::find_risks;
-use ottla_admin::queues::survey::survey_queues;
-use ottla_admin::queues::{quoted, topics_of};
+use ottla_admin_client::queues::risks::find_risks;
+use ottla_admin_client::queues::survey::survey_queues;
+use ottla_admin_client::queues::{quoted, topics_of};
 use ottla_client::Client;
 use tokio::time::Instant;
 

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_base::clock::{Clock, SystemClock};
-use ottla_command::host::units::now_ms;
-use ottla_command::value::shell_quote;
+use ottla_cli_common::host::units::now_ms;
+use ottla_cli_common::value::shell_quote;
 use ottla_config::{Audit, CertificateFiles, Config, Secret};
 use ottla_net::{Network, TokioNetwork};
 use ottla_security::{Security, tls};

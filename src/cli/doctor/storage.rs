@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ottla_admin::storage_status::describe_any;
+use ottla_admin_client::storage_status::describe_any;
 use ottla_base::printable::shown;
+use ottla_bucket::{Bucket, contract};
+use ottla_bucket_backends::BrokerProcess;
 use ottla_client::Client;
-use ottla_cloud::BrokerProcess;
 use ottla_config::{Config, Secret, StorageLocation};
 use ottla_protocol::api::ApiKey;
-use ottla_store::{Bucket, contract};
 
 use super::finding::{Check, Finding, Severity};
 use crate::host::{LocalBroker, User};
@@ -36,8 +36,8 @@ pub(super) async fn examine(
         may_read: &may_read,
     };
     let data_dir = broker.data_dir.as_ref().unwrap_or(&config.broker.data_dir);
-    let opened = ottla_cloud::check_outside(storage, data_dir)
-        .and_then(|()| ottla_cloud::open_as(storage, &process));
+    let opened = ottla_bucket_backends::check_outside(storage, data_dir)
+        .and_then(|()| ottla_bucket_backends::open_as(storage, &process));
     let is_other_user = User::current().id != user.id;
     let failed = |why: String| match why.contains("Permission denied") && is_other_user {
         true => check.skipped(format!("{why}: run this command with sudo")),

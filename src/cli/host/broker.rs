@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use ottla_cli_common::connect::Failure;
 use ottla_client::read_secret;
-use ottla_command::connect::Failure;
 use ottla_config::{Config, Flag, Problems, Secret};
 
 use super::process::Process;

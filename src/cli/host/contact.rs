@@ -1,8 +1,8 @@
 //! Connects to the cluster from a broker's host, using the command-line flags or, failing that, the
 //! broker's configuration.
 
+use ottla_cli_common::connect::{Connect, Failure};
 use ottla_client::{Client, Credentials, Login};
-use ottla_command::connect::{Connect, Failure};
 use ottla_config::{ClientCertificates, Config, Listener, Mechanism};
 use ottla_security::ADMIN;
 use ottla_security::tls::local_config;

@@ -5,22 +5,24 @@
 use std::collections::BTreeMap;
 
 use ottla_base::sync::Mutex;
+use ottla_cli_common::suggest::closest;
 use ottla_client_commands::broker::ROOT_LOGGER;
-use ottla_command::suggest::closest;
 use ottla_server::Loggers;
 use tracing_subscriber::EnvFilter;
 
 /// The crates that log.
 const CRATES: &[&str] = &[
     "openraft",
-    "ottla_archive",
+    "ottla_archiver",
     "ottla_broker",
+    "ottla_bucket",
     "ottla_cli",
     "ottla_config",
     "ottla_console",
     "ottla_controller",
     "ottla_coordinator",
     "ottla_flush",
+    "ottla_http_server",
     "ottla_link",
     "ottla_log",
     "ottla_queue",
@@ -28,8 +30,12 @@ const CRATES: &[&str] = &[
     "ottla_rpc",
     "ottla_security",
     "ottla_server",
-    "ottla_store",
-    "ottla_web",
+];
+/// The released names of crates that log, and their present names.
+const RENAMED: [(&str, &str); 3] = [
+    ("ottla_archive", "ottla_archiver"),
+    ("ottla_store", "ottla_bucket"),
+    ("ottla_web", "ottla_http_server"),
 ];
 const LEVELS: [&str; 6] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "OFF"];
 /// Limits on what clients can add to the filter, because any module path is accepted.
@@ -84,17 +90,21 @@ impl Loggers for LogLevels {
             level.unwrap_or(&"OFF").to_uppercase()
         };
         let names = CRATES.iter().chain(explicit.keys()).chain([&ROOT_LOGGER]);
-        names.map(|it| ((*it).to_owned(), level_of(it))).collect()
+        let loggers = names.map(|it| (*it, *it)).chain(RENAMED);
+        loggers
+            .map(|(name, target)| (name.to_owned(), level_of(target)))
+            .collect()
     }
 
     fn alter(&self, changes: &[(&str, Option<&str>)], validate_only: bool) -> Result<(), String> {
         let listed = self.levels();
         let mut checked = Vec::new();
         for (name, level) in changes {
-            if !listed.contains_key(*name) && !is_module(name) {
+            let target = with_present_name(name);
+            if !listed.contains_key(&target) && !is_module(&target) {
                 return Err(unknown_logger(name));
             }
-            checked.push((*name, level.map(|it| parse_level(name, it)).transpose()?));
+            checked.push((target, level.map(|it| parse_level(name, it)).transpose()?));
         }
 
         {
@@ -102,8 +112,8 @@ impl Loggers for LogLevels {
             let mut changed = overrides.clone();
             for (name, level) in &checked {
                 match level {
-                    Some(level) => changed.insert((*name).to_owned(), level),
-                    None => changed.remove(*name),
+                    Some(level) => changed.insert(name.clone(), level),
+                    None => changed.remove(name),
                 };
             }
             if changed.len() > OVERRIDES_MAX {
@@ -123,6 +133,13 @@ impl Loggers for LogLevels {
         tracing::info!(filter = self.directives(), "changed the log levels");
         Ok(())
     }
+}
+
+/// Replaces the released name of a crate at the start of a logger or a directive.
+pub(super) fn with_present_name(text: &str) -> String {
+    let (name, rest) = text.split_at(text.find([':', '=', '[']).unwrap_or(text.len()));
+    let renamed = RENAMED.iter().find(|it| it.0 == name.trim());
+    format!("{}{rest}", renamed.map_or(name, |it| it.1))
 }
 
 /// Returns whether `name` has the form of a module path in one of [`CRATES`].
@@ -206,12 +223,31 @@ mod tests {
     }
 
     #[test]
+    fn a_renamed_crate_keeps_its_logger() {
+        let loggers = LogLevels::new("info".to_owned(), Box::new(|_| ()));
+        loggers
+            .alter(
+                &[
+                    ("ottla_store", Some("DEBUG")),
+                    ("ottla_archive::upload", Some("OFF")),
+                ],
+                false,
+            )
+            .unwrap();
+        assert_eq!(
+            loggers.directives(),
+            "info,ottla_archiver::upload=OFF,ottla_bucket=DEBUG"
+        );
+        assert_eq!(loggers.levels()["ottla_store"], "DEBUG");
+    }
+
+    #[test]
     fn every_crate_that_logs_is_a_logger() {
         let sources = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         for entry in sources.read_dir().unwrap().map(Result::unwrap) {
             let manifest = std::fs::read_to_string(entry.path().join("Cargo.toml"));
-            let name = format!("ottla_{}", entry.file_name().display());
-            if manifest.is_ok_and(|it| it.contains("\ntracing.")) && name != "ottla_test-deps" {
+            let name = format!("ottla_{}", entry.file_name().display()).replace('-', "_");
+            if manifest.is_ok_and(|it| it.contains("\ntracing.")) && name != "ottla_test_deps" {
                 assert!(CRATES.contains(&&*name), "{name}");
             }
         }

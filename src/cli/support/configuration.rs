@@ -7,8 +7,8 @@
 use std::fs;
 use std::path::Path;
 
+use ottla_cli_common::login::{Login, Profile};
 use ottla_client::read_secret;
-use ottla_command::login::{Login, Profile};
 use ottla_config::{ConfigEntry, Problem, Secret, ValueOrigin, entries, lenient};
 
 use super::redact::{REDACTED, server_of};

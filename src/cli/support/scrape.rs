@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::{Request, header};
 use ottla_config::{Config, HostPort};
-use ottla_http::client::{HttpError, exchange};
+use ottla_http_client::client::{HttpError, exchange};
 use ottla_net::{Connection, Network as _, TokioNetwork};
 use ottla_security::tls;
 use tokio::time::timeout;

@@ -5,15 +5,15 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::cluster_status::fetch_detailed_health;
-use ottla_admin::group_description::describe_group;
-use ottla_admin::group_offsets::fetch_progress;
-use ottla_admin::hanging::{HangingTransaction, Scope};
-use ottla_admin::transactions::TransactionDescription;
-use ottla_admin::{hanging, transactions};
+use ottla_admin_client::cluster_status::fetch_detailed_health;
+use ottla_admin_client::group_description::describe_group;
+use ottla_admin_client::group_offsets::fetch_progress;
+use ottla_admin_client::hanging::{HangingTransaction, Scope};
+use ottla_admin_client::transactions::TransactionDescription;
+use ottla_admin_client::{hanging, transactions};
+use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, ClientError};
 use ottla_client_commands::group;
-use ottla_command::connect::Failure;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
 use ottla_protocol::messages::{

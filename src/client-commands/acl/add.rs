@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use ottla_admin::outcome::{Outcome, check};
-use ottla_admin::rules;
-use ottla_admin::rules::{ALL, Resources};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::notice;
+use ottla_admin_client::outcome::{Outcome, check};
+use ottla_admin_client::rules;
+use ottla_admin_client::rules::{ALL, Resources};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::notice;
 use ottla_protocol::messages::CreateAclsRequest;
 use ottla_state::access::{Acl, Operation, Pattern, Permission, ResourceType};
 

@@ -1,10 +1,10 @@
 //! `ottla acl enforce`.
 
-use ottla_admin::cluster_status::BROKER_RESOURCE;
-use ottla_admin::configs::SET;
+use ottla_admin_client::cluster_status::BROKER_RESOURCE;
+use ottla_admin_client::configs::SET;
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::output::print_text;
 use ottla_client::ClientError;
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::output::print_text;
 use ottla_protocol::extension::ENFORCE;
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};

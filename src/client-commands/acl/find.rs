@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use ottla_admin::consent::Consent;
-use ottla_admin::impact::{abbreviated, counted};
-use ottla_admin::rules;
-use ottla_admin::rules::Resources;
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::impact::{abbreviated, counted};
+use ottla_admin_client::rules;
+use ottla_admin_client::rules::Resources;
+use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_client::ClientError;
-use ottla_command::connect::{Connect, Failure, Format};
 use ottla_protocol::messages::DeleteAclsRequest;
 use ottla_state::access::{Acl, Operation, Pattern, Permission};
 

@@ -3,15 +3,15 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use ottla_admin::cluster_status::BROKER_RESOURCE;
-use ottla_admin::cluster_version::fetch_cluster_versions;
-use ottla_admin::rules;
-use ottla_admin::rules::{ALL, Resources};
+use ottla_admin_client::cluster_status::BROKER_RESOURCE;
+use ottla_admin_client::cluster_version::fetch_cluster_versions;
+use ottla_admin_client::rules;
+use ottla_admin_client::rules::{ALL, Resources};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::json::with_deprecated_keys;
+use ottla_cli_common::output::{print_json, print_text};
+use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::json::with_deprecated_keys;
-use ottla_command::output::{print_json, print_text};
-use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::extension::{ENFORCE, SUPER_USERS};
 use ottla_protocol::messages::DescribeConfigsRequest;

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
-use ottla_admin::cluster_status::BROKER_RESOURCE;
-use ottla_admin::configs::{config_change, humanize, parse_value, suggest_topic_config};
-use ottla_admin::consent::Consent;
-use ottla_admin::impact::{self, ConfigScope};
+use ottla_admin_client::cluster_status::BROKER_RESOURCE;
+use ottla_admin_client::configs::{config_change, humanize, parse_value, suggest_topic_config};
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::impact::{self, ConfigScope};
 use ottla_base::printable::shown;
+use ottla_cli_common::connect::{Failure, Format};
+use ottla_cli_common::output::{print_json, print_table, print_text};
+use ottla_cli_common::suggest::closest;
+use ottla_cli_common::{notice, value};
 use ottla_client::Client;
-use ottla_command::connect::{Failure, Format};
-use ottla_command::output::{print_json, print_table, print_text};
-use ottla_command::suggest::closest;
-use ottla_command::{notice, value};
 use ottla_protocol::extension::ENFORCE;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use ottla_state::group_config;

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::configs::config_change;
-use ottla_admin::outcome::{Outcome, check};
+use ottla_admin_client::configs::config_change;
+use ottla_admin_client::outcome::{Outcome, check};
+use ottla_cli_common::connect::{Connect, Failure, config};
+use ottla_cli_common::{notice, value};
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::{Connect, Failure, config};
-use ottla_command::{notice, value};
 use ottla_config::lenient;
 use ottla_protocol::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult,

@@ -1,10 +1,10 @@
 //! The arguments of `ottla consume`.
 
-use ottla_admin::http_registry::{self, RegistryLogin};
-use ottla_admin::record_filter::RecordFilter;
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::position::Position;
-use ottla_command::{notice, value};
+use ottla_admin_client::http_registry::{self, RegistryLogin};
+use ottla_admin_client::record_filter::RecordFilter;
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::position::Position;
+use ottla_cli_common::{notice, value};
 use reqwest::Url;
 
 use super::selection::Selection;

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use ottla_admin::http_registry::HttpRegistry;
-use ottla_admin::record_filter::RecordFilter;
-use ottla_admin::registry::Registry;
-use ottla_admin::registry_command::Retrying;
-use ottla_admin::serdes::{Decoded, Part, SchemaCache};
+use ottla_admin_client::http_registry::HttpRegistry;
+use ottla_admin_client::record_filter::RecordFilter;
+use ottla_admin_client::registry::Registry;
+use ottla_admin_client::registry_command::Retrying;
+use ottla_admin_client::serdes::{Decoded, Part, SchemaCache};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::notice;
+use ottla_cli_common::value::shown;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
-use ottla_command::notice;
-use ottla_command::value::shown;
 use ottla_protocol::record::Record;
 use ottla_schema::Warnings;
 use ottla_schema::framing::SchemaRef;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ottla_admin::group_offsets::Partition;
+use ottla_admin_client::group_offsets::Partition;
+use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::Failure;
 use ottla_protocol::consumer_protocol::{Assignment, CONSUMER, Subscription, TopicPartitions};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::join_group::JoinGroupRequestProtocol;

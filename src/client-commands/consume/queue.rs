@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::notice;
+use ottla_cli_common::output::stream::ignore_closed;
 use ottla_client::{Acknowledge, AcquiredRecord, Client, ShareConsumer};
-use ottla_command::connect::Failure;
-use ottla_command::notice;
-use ottla_command::output::stream::ignore_closed;
 use tokio::time::{Instant, timeout};
 
 use super::args::Args;

@@ -2,11 +2,11 @@
 //!
 //! An empty poll is not enough: a partition may be offline, or its leader may still be scanning.
 
-use ottla_admin::queues::{describe_queue, group_configs};
+use ottla_admin_client::queues::{describe_queue, group_configs};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::notice;
+use ottla_cli_common::value::{shell_quote, shown};
 use ottla_client::{Client, ClientError, ShareConsumer};
-use ottla_command::connect::Failure;
-use ottla_command::notice;
-use ottla_command::value::{shell_quote, shown};
 use ottla_protocol::api::ApiKey;
 use tokio::time::Instant;
 

@@ -4,17 +4,17 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_admin::group_offsets::committed;
-use ottla_admin::record_filter::RecordFilter;
+use ottla_admin_client::group_offsets::committed;
+use ottla_admin_client::record_filter::RecordFilter;
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::notice;
+use ottla_cli_common::output::stream::ignore_closed;
+use ottla_cli_common::position::Position;
+use ottla_cli_common::value::shown;
 use ottla_client::aborted::AbortedBatchFilter;
 use ottla_client::{
     Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request, group_by_leader,
 };
-use ottla_command::connect::Failure;
-use ottla_command::notice;
-use ottla_command::output::stream::ignore_closed;
-use ottla_command::position::Position;
-use ottla_command::value::shown;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::fetch::PartitionData;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_command::value;
+use ottla_cli_common::value;
 use ottla_config::lenient;
 use regex::Regex;
 

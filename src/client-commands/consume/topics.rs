@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::cluster_status::topic_names;
-use ottla_admin::group_offsets::Partition;
+use ottla_admin_client::cluster_status::topic_names;
+use ottla_admin_client::group_offsets::Partition;
+use ottla_cli_common::position::Position;
 use ottla_client::{Client, ClientError};
-use ottla_command::position::Position;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::fetch::FetchableTopicResponse;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;

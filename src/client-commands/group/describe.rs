@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::group_description::{Group, describe_group};
-use ottla_admin::group_offsets::{COLUMNS, Partition, PartitionProgress, fetch_progress};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table, print_text};
-use ottla_command::value;
+use ottla_admin_client::group_description::{Group, describe_group};
+use ottla_admin_client::group_offsets::{COLUMNS, Partition, PartitionProgress, fetch_progress};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_table, print_text};
+use ottla_cli_common::value;
 use ottla_protocol::consumer_protocol::CONSUMER;
 use serde_json::{Value, json};
 
@@ -111,7 +111,7 @@ fn print(name: &str, group: &Group, standings: &GroupProgress) -> Result<(), Fai
     print_text(
         &lines
             .iter()
-            .map(|(key, value)| format!("{key:<11}  {}\n", ottla_command::value::shown(value)))
+            .map(|(key, value)| format!("{key:<11}  {}\n", ottla_cli_common::value::shown(value)))
             .collect::<String>(),
     )?;
     if !group.members.is_empty() {

@@ -1,10 +1,10 @@
 //! `ottla group export`.
 
-use ottla_admin::group_description::describe_group;
-use ottla_admin::group_offsets::committed;
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::output::{json_text, print_product};
-use ottla_command::value;
+use ottla_admin_client::group_description::describe_group;
+use ottla_admin_client::group_offsets::committed;
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::output::{json_text, print_product};
+use ottla_cli_common::value;
 use serde_json::json;
 
 /// Print a group's committed offsets as JSON, for `ottla group import`.

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use ottla_admin::consent::Consent;
-use ottla_admin::group_offsets::{Partition, committed};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::value;
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::group_offsets::{Partition, committed};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::value;
 use ottla_config::lenient;
 use serde::Deserialize;
 

@@ -1,10 +1,10 @@
 //! `ottla group lag`.
 
-use ottla_admin::group_description::describe_group;
-use ottla_admin::group_offsets::{COLUMNS, fetch_progress};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table};
-use ottla_command::value;
+use ottla_admin_client::group_description::describe_group;
+use ottla_admin_client::group_offsets::{COLUMNS, fetch_progress};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_table};
+use ottla_cli_common::value;
 use serde_json::json;
 
 /// Show a group's committed offset and lag for each partition.

@@ -1,9 +1,9 @@
 //! `ottla group list`.
 
-use ottla_admin::groups::all_groups;
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table};
-use ottla_command::value;
+use ottla_admin_client::groups::all_groups;
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_table};
+use ottla_cli_common::value;
 use ottla_protocol::messages::list_groups::ListedGroup;
 use ottla_protocol::value::Text;
 use serde_json::json;

@@ -1,9 +1,9 @@
 //! `ottla group members`.
 
-use ottla_admin::group_description::{Assignment, Kind, Member, describe_group};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table, print_text};
-use ottla_command::value;
+use ottla_admin_client::group_description::{Assignment, Kind, Member, describe_group};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_table, print_text};
+use ottla_cli_common::value;
 use serde_json::{Value, json};
 
 /// Show a group's members with their current and target assignments.

@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use ottla_admin::links::{self, Action, LinkRequest, LinkStatus, MirrorState, Outcome, Patterns};
+use ottla_admin_client::links::{
+    self, Action, LinkRequest, LinkStatus, MirrorState, Outcome, Patterns,
+};
+use ottla_cli_common::connect::{Connect, Failure, Format, endpoints_of};
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::login::Login;
+use ottla_cli_common::notice;
+use ottla_cli_common::output::{print_json, print_text};
+use ottla_cli_common::value::{self, shown};
 use ottla_client::{Client, RemoteCluster};
-use ottla_command::connect::{Connect, Failure, Format, endpoints_of};
-use ottla_command::exit::Exit;
-use ottla_command::login::Login;
-use ottla_command::notice;
-use ottla_command::output::{print_json, print_text};
-use ottla_command::value::{self, shown};
 use ottla_config::lenient;
 use serde_json::json;
 use tokio::time::{Instant, sleep};

@@ -1,10 +1,10 @@
 //! `ottla link create`, `alter`, `pause` and `resume`.
 
-use ottla_admin::consent::Consent;
-use ottla_admin::impact::counted;
-use ottla_admin::links::{Action, Settings};
-use ottla_command::connect::Failure;
-use ottla_command::quantity;
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::impact::counted;
+use ottla_admin_client::links::{Action, Settings};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::quantity;
 use ottla_config::lenient;
 
 use super::common::{Target, pattern};

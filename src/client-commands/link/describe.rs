@@ -1,12 +1,12 @@
 //! `ottla link list` and `ottla link describe`.
 
-use ottla_admin::impact::counted;
-use ottla_admin::links::{self, LinkStatus, Progress};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table, print_text};
-use ottla_command::quantity::format_size;
-use ottla_command::times::format_span;
-use ottla_command::value::shown;
+use ottla_admin_client::impact::counted;
+use ottla_admin_client::links::{self, LinkStatus, Progress};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_table, print_text};
+use ottla_cli_common::quantity::format_size;
+use ottla_cli_common::times::format_span;
+use ottla_cli_common::value::shown;
 use serde_json::{Value, json};
 
 use super::common::Target;

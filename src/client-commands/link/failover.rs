@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use ottla_admin::consent::Consent;
-use ottla_admin::impact::counted;
-use ottla_admin::links::{Action, FailoverOptions, Outcome};
-use ottla_command::connect::{Failure, Format};
-use ottla_command::output::{print_json, print_table, print_text};
-use ottla_command::times::format_span;
-use ottla_command::value::{self, shown};
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::impact::counted;
+use ottla_admin_client::links::{Action, FailoverOptions, Outcome};
+use ottla_cli_common::connect::{Failure, Format};
+use ottla_cli_common::output::{print_json, print_table, print_text};
+use ottla_cli_common::times::format_span;
+use ottla_cli_common::value::{self, shown};
 use ottla_state::links::FailoverPlan;
 use serde_json::json;
 
@@ -43,7 +43,7 @@ pub(super) struct Args {
     #[arg(long)]
     restart_producers: bool,
     /// How long --apply waits for all partitions.
-    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = ottla_command::connect::seconds)]
+    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = ottla_cli_common::connect::seconds)]
     wait: Duration,
     #[command(flatten)]
     consent: Consent,

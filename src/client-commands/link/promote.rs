@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ottla_admin::consent::Consent;
-use ottla_admin::impact::counted;
-use ottla_admin::links::topics::fence_of;
-use ottla_admin::links::{Action, LinkStatus, Outcome, PromoteOptions};
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::impact::counted;
+use ottla_admin_client::links::topics::fence_of;
+use ottla_admin_client::links::{Action, LinkStatus, Outcome, PromoteOptions};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::notice;
+use ottla_cli_common::value::shown;
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::Failure;
-use ottla_command::notice;
-use ottla_command::value::shown;
 use ottla_protocol::messages::CreateAclsRequest;
 use ottla_protocol::messages::create_acls::AclCreation;
 use ottla_state::access::{Pattern, ResourceType};
@@ -64,7 +64,7 @@ pub(super) struct Args {
     #[arg(long)]
     keep_local_offsets: bool,
     /// How long --apply waits for the checks to pass.
-    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = ottla_command::connect::seconds)]
+    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = ottla_cli_common::connect::seconds)]
     wait: Duration,
     #[command(flatten)]
     consent: Consent,
@@ -135,7 +135,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 
 async fn fence(source: &mut Client, topics: &[String]) -> Result<(), Failure> {
     // With allow.everyone.if.no.acl.found, a topic's first ACL would also deny all its readers.
-    let mut acls = ottla_admin::acls::describe_acls(source).await?;
+    let mut acls = ottla_admin_client::acls::describe_acls(source).await?;
     acls.retain(|it| it.resource_type == ResourceType::Topic.code());
     let covers = |acl: &AclCreation, topic: &str| match acl.resource_pattern_type
         == Pattern::Literal.code()
@@ -155,7 +155,7 @@ async fn fence(source: &mut Client, topics: &[String]) -> Result<(), Failure> {
 
     let creations = topics
         .iter()
-        .map(|it| ottla_admin::rules::creation(&fence_of(it)));
+        .map(|it| ottla_admin_client::rules::creation(&fence_of(it)));
     let request = CreateAclsRequest {
         creations: creations.collect(),
     };

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_admin::links::topics::synced_configs;
+use ottla_admin_client::links::topics::synced_configs;
+use ottla_cli_common::connect::Failure;
 use ottla_client::aborted::AbortedBatchFilter;
 use ottla_client::{Batches, Client, ClientError, OffsetSpec, fetch_request, group_by_leader};
-use ottla_command::connect::Failure;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::marker::Marker;
 use ottla_protocol::messages::FetchRequest;

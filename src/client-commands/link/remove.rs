@@ -1,9 +1,9 @@
 //! `ottla link resync` and `ottla link delete`.
 
-use ottla_admin::consent::Consent;
-use ottla_admin::links::Action;
-use ottla_command::connect::Failure;
-use ottla_command::value;
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::links::Action;
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value;
 
 use super::common::Target;
 

@@ -7,10 +7,10 @@ mod unmirrored;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ottla_admin::consent::Consent;
-use ottla_admin::impact::counted;
-use ottla_admin::links::{Action, LinkStatus, MirrorState};
-use ottla_command::connect::Failure;
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::impact::counted;
+use ottla_admin_client::links::{Action, LinkStatus, MirrorState};
+use ottla_cli_common::connect::Failure;
 pub(super) use rollback::RollbackOptions;
 
 use super::common::{Target, pattern, selection, warn};
@@ -34,7 +34,7 @@ pub(super) struct Args {
     #[arg(long)]
     apply: bool,
     /// How long --apply waits for the topics to follow the other cluster.
-    #[arg(long, value_name = "SECONDS", default_value = "90", value_parser = ottla_command::connect::seconds)]
+    #[arg(long, value_name = "SECONDS", default_value = "90", value_parser = ottla_cli_common::connect::seconds)]
     wait: Duration,
     #[command(flatten)]
     consent: Consent,

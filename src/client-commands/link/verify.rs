@@ -5,11 +5,11 @@ mod compare;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ottla_admin::links::{LinkStatus, MirrorStatus, Patterns};
+use ottla_admin_client::links::{LinkStatus, MirrorStatus, Patterns};
+use ottla_cli_common::connect::{Failure, Format};
+use ottla_cli_common::output::{print_json, print_table};
+use ottla_cli_common::value::shown;
 use ottla_client::{Client, OffsetSpec, RETRY_PAUSE};
-use ottla_command::connect::{Failure, Format};
-use ottla_command::output::{print_json, print_table};
-use ottla_command::value::shown;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use serde_json::json;
@@ -38,7 +38,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "REGEX", value_parser = pattern, default_value = ".*")]
     topics: Vec<String>,
     /// How long to wait for a mirror to reach the offset at which the source ended.
-    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = ottla_command::connect::seconds)]
+    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = ottla_cli_common::connect::seconds)]
     wait: Duration,
     #[command(flatten)]
     target: Target,

@@ -12,12 +12,12 @@ mod topics;
 use std::time::Duration;
 
 use findings::{Check, Findings};
-use ottla_admin::http_registry::{self, RegistryLogin};
-use ottla_command::connect::{self, Failure, Format};
-use ottla_command::exit::Exit;
-use ottla_command::login::Login;
-use ottla_command::output::{print_json, print_text};
-use ottla_command::value;
+use ottla_admin_client::http_registry::{self, RegistryLogin};
+use ottla_cli_common::connect::{self, Failure, Format};
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::login::Login;
+use ottla_cli_common::output::{print_json, print_text};
+use ottla_cli_common::value;
 use reqwest::Url;
 
 use super::inventory::Inventory;

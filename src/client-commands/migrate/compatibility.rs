@@ -17,7 +17,7 @@ pub(super) fn why_ignored(definition: &Definition) -> Option<&'static str> {
 /// Returns whether the ACL's host is a name. Such an ACL has no effect, because Kafka compares the
 /// host with the client's IP address.
 pub(super) fn has_host_name(acl: &AclCreation) -> bool {
-    ottla_admin::rules::host(&acl.host).is_err()
+    ottla_admin_client::rules::host(&acl.host).is_err()
 }
 
 /// Returns why Ottla rejects an ACL, or `None` if it accepts it.

@@ -6,10 +6,10 @@ mod results;
 mod topics;
 
 use clap::ValueEnum;
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::login::Login;
-use ottla_command::output::{print_json, print_text};
-use ottla_command::value;
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::login::Login;
+use ottla_cli_common::output::{print_json, print_text};
+use ottla_cli_common::value;
 use results::{Kind, Outcome, Results};
 
 use super::inventory::{Inventory, Part};

@@ -8,11 +8,11 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ottla_admin::acls::describe_acls;
-use ottla_admin::quotas;
+use ottla_admin_client::acls::describe_acls;
+use ottla_admin_client::quotas;
+use ottla_cli_common::connect::{self, Brokers, Connect, Failure};
+use ottla_cli_common::login::Login;
 use ottla_client::{Client, ClientError, SOURCE_TOPIC, TOPIC_RESOURCE};
-use ottla_command::connect::{self, Brokers, Connect, Failure};
-use ottla_command::login::Login;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResult};

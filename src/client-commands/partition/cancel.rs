@@ -1,8 +1,8 @@
 //! `ottla partition cancel`.
 
-use ottla_admin::outcome::check;
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::output::{print_table, print_text};
+use ottla_admin_client::outcome::check;
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::output::{print_table, print_text};
 
 use super::layout::{Partitions, alter_reassignments, list_reassignments};
 use super::selection::{Selection, id_list, partition_count};

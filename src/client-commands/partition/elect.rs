@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use ottla_admin::outcome::{Outcome, check};
+use ottla_admin_client::outcome::{Outcome, check};
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::output::print_text;
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::output::print_text;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::ElectLeadersRequest;
 use ottla_protocol::messages::elect_leaders::TopicPartitions;

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::cluster_status::{fetch_health, of_metadata};
-use ottla_admin::health::{Broker, Partition};
-use ottla_admin::outcome::Outcome;
+use ottla_admin_client::cluster_status::{fetch_health, of_metadata};
+use ottla_admin_client::health::{Broker, Partition};
+use ottla_admin_client::outcome::Outcome;
+use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::Failure;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::alter_partition_reassignments::{
     ReassignablePartition, ReassignableTopic,

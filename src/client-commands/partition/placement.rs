@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use ottla_admin::health::Broker;
+use ottla_admin_client::health::Broker;
 
 /// A partition whose replicas are to be chosen.
 pub(super) struct Placement {

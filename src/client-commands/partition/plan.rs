@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla_command::connect::Failure;
-use ottla_command::value::{self, shell_quote};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value::{self, shell_quote};
 use ottla_config::lenient;
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! `ottla partition reassignments`.
 
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table, print_text};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_table, print_text};
 use serde_json::{Value, json};
 
 use super::layout::Partitions;

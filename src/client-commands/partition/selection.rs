@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ottla_command::value;
+use ottla_cli_common::value;
 use ottla_config::lenient;
 
 /// One partition of a topic.

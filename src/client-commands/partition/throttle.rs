@@ -1,12 +1,12 @@
 //! `ottla partition throttle`, and the throttle of `ottla partition reassign`.
 
-use ottla_admin::cluster_status::BROKER_RESOURCE;
-use ottla_admin::configs::parse_value;
-use ottla_admin::configs::{DELETE, SET};
+use ottla_admin_client::cluster_status::BROKER_RESOURCE;
+use ottla_admin_client::configs::parse_value;
+use ottla_admin_client::configs::{DELETE, SET};
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::host::units::in_units;
+use ottla_cli_common::output::print_text;
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::host::units::in_units;
-use ottla_command::output::print_text;
 use ottla_config::lenient;
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};

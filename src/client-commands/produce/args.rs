@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ottla_command::connect::{Connect, Format, seconds, setting};
-use ottla_command::value::acks;
-use ottla_command::{quantity, value};
+use ottla_cli_common::connect::{Connect, Format, seconds, setting};
+use ottla_cli_common::value::acks;
+use ottla_cli_common::{quantity, value};
 use ottla_config::lenient;
 use ottla_protocol::compression::Compression;
 

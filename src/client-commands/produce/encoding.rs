@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use ottla_admin::http_registry::{self, RegistryLogin};
-use ottla_admin::registry::Registry;
-use ottla_admin::registry_command::Retrying;
-use ottla_admin::serdes::{Part, SchemaCache, SchemaChoice};
+use ottla_admin_client::http_registry::{self, RegistryLogin};
+use ottla_admin_client::registry::Registry;
+use ottla_admin_client::registry_command::Retrying;
+use ottla_admin_client::serdes::{Part, SchemaCache, SchemaChoice};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
-use ottla_command::value;
-use ottla_input::Converter;
+use ottla_record_input::Converter;
 use reqwest::Url;
 
 use super::shape::InputFormat;

@@ -5,8 +5,8 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use ottla_command::connect::Failure;
-use ottla_input::decoded::LINE_MAX_BYTES;
+use ottla_cli_common::connect::Failure;
+use ottla_record_input::decoded::LINE_MAX_BYTES;
 
 use crate::input_file::{InputFile, stdin};
 

@@ -3,8 +3,8 @@
 use std::io::{self, IsTerminal, Read};
 
 use bytes::Bytes;
-use ottla_command::connect::Failure;
-use ottla_input::Converter;
+use ottla_cli_common::connect::Failure;
+use ottla_record_input::Converter;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 

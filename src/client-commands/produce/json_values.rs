@@ -3,10 +3,10 @@
 
 use std::io::{self, Read};
 
-use ottla_command::value::shown;
+use ottla_cli_common::value::shown;
 use ottla_config::lenient;
-use ottla_input::decoded::{DecodingReader, LINE_MAX_BYTES};
-use ottla_input::json::{common_mistake, problem};
+use ottla_record_input::decoded::{DecodingReader, LINE_MAX_BYTES};
+use ottla_record_input::json::{common_mistake, problem};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 

@@ -1,8 +1,8 @@
 //! Splits a byte stream into lines of bounded length.
 
 use bytes::{Buf, Bytes, BytesMut};
-use ottla_command::connect::Failure;
-use ottla_input::decoded::LINE_MAX_BYTES;
+use ottla_cli_common::connect::Failure;
+use ottla_record_input::decoded::LINE_MAX_BYTES;
 
 /// Buffers input bytes until they are returned as lines.
 #[derive(Debug, Default)]

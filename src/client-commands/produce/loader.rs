@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_admin::serdes::Part;
-use ottla_command::connect::Failure;
-use ottla_command::host::units::now_ms;
-use ottla_command::notice;
-use ottla_command::output::stream::ignore_closed;
-use ottla_input::Converter;
+use ottla_admin_client::serdes::Part;
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::host::units::now_ms;
+use ottla_cli_common::notice;
+use ottla_cli_common::output::stream::ignore_closed;
 use ottla_protocol::record::{Header, Record};
+use ottla_record_input::Converter;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 

@@ -1,10 +1,10 @@
 //! The arguments of `ottla produce` that control how JSON and CSV input is parsed.
 
 use encoding_rs::Encoding;
-use ottla_command::connect::Failure;
-use ottla_command::value;
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value;
 use ottla_config::lenient::unquoted;
-use ottla_input::options::{Options, encoding, json_encoding, separator};
+use ottla_record_input::options::{Options, encoding, json_encoding, separator};
 use ottla_schema::JsonEncoding;
 use ottla_schema::text::{DateFormat, TextOptions};
 

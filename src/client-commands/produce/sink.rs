@@ -2,12 +2,12 @@
 
 use std::io::{BufWriter, Stdout, Write};
 
+use ottla_cli_common::connect::Failure;
 use ottla_client::ClientError;
 use ottla_client::partitioner::Partitioner;
-use ottla_command::connect::Failure;
-use ottla_input::{Converter, preview};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::record::Record;
+use ottla_record_input::{Converter, preview};
 use ottla_schema::DECODED_BYTES_MAX;
 
 use super::args::Args;

@@ -2,12 +2,12 @@
 
 use std::io::Read;
 
-use ottla_admin::serdes::Part;
-use ottla_command::connect::Failure;
-use ottla_input::decoded::DecodingReader;
-use ottla_input::notes::Notes;
-use ottla_input::table::Table;
-use ottla_input::{ConvertError, Converter};
+use ottla_admin_client::serdes::Part;
+use ottla_cli_common::connect::Failure;
+use ottla_record_input::decoded::DecodingReader;
+use ottla_record_input::notes::Notes;
+use ottla_record_input::table::Table;
+use ottla_record_input::{ConvertError, Converter};
 
 use super::encoding::encode;
 use super::json_values::{JsonValues, compact};

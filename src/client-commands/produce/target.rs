@@ -1,10 +1,10 @@
 //! Looks up the topic that `ottla produce` writes to.
 
-use ottla_admin::cluster_status::topic_names;
+use ottla_admin_client::cluster_status::topic_names;
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::notice;
+use ottla_cli_common::suggest::closest;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
-use ottla_command::notice;
-use ottla_command::suggest::closest;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 

@@ -2,8 +2,8 @@
 //! endings.
 
 use bytes::{Buf, Bytes};
-use ottla_command::connect::Failure;
-use ottla_command::notice;
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::notice;
 
 const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
 const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];

@@ -1,14 +1,14 @@
 //! `ottla queue config`.
 
-use ottla_admin::configs::config_change;
-use ottla_admin::consent::Consent;
-use ottla_admin::impact;
-use ottla_admin::queues::dead_letters::find_problem;
-use ottla_admin::queues::{alter_group_configs, group_configs, validate_group_configs};
+use ottla_admin_client::configs::config_change;
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::impact;
+use ottla_admin_client::queues::dead_letters::find_problem;
+use ottla_admin_client::queues::{alter_group_configs, group_configs, validate_group_configs};
+use ottla_cli_common::connect::{Connect, Failure, Format, config};
+use ottla_cli_common::output::{print_json, print_table};
+use ottla_cli_common::{notice, value};
 use ottla_client::Client;
-use ottla_command::connect::{Connect, Failure, Format, config};
-use ottla_command::output::{print_json, print_table};
-use ottla_command::{notice, value};
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
 use serde_json::{Map, json};
 

@@ -1,16 +1,16 @@
 //! `ottla queue create`.
 
-use ottla_admin::configs::config_change;
-use ottla_admin::consent::Consent;
-use ottla_admin::impact;
-use ottla_admin::queues::create::{CreatedQueue, NewQueue, create_queue, validate_queue};
-use ottla_admin::queues::risks::{Risk, find_risks};
-use ottla_admin::queues::{BACKOFF, describe_queue, quoted};
+use ottla_admin_client::configs::config_change;
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::impact;
+use ottla_admin_client::queues::create::{CreatedQueue, NewQueue, create_queue, validate_queue};
+use ottla_admin_client::queues::risks::{Risk, find_risks};
+use ottla_admin_client::queues::{BACKOFF, describe_queue, quoted};
 use ottla_base::printable::shown;
+use ottla_cli_common::connect::{Connect, Failure, Format, config};
+use ottla_cli_common::output::{print_json, print_text};
+use ottla_cli_common::{notice, value};
 use ottla_client::Client;
-use ottla_command::connect::{Connect, Failure, Format, config};
-use ottla_command::output::{print_json, print_text};
-use ottla_command::{notice, value};
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
 use ottla_state::topic_config::Values;
 use serde_json::{Map, json};

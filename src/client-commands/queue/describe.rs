@@ -2,15 +2,17 @@
 
 use std::slice;
 
-use ottla_admin::groups::all_groups;
-use ottla_admin::queues::accounting::{Accounting, NOT_COUNTED};
-use ottla_admin::queues::risks::{Risk, Risks, find_risks};
-use ottla_admin::queues::survey::retention_warning;
-use ottla_admin::queues::{Queue, Totals, describe_queue, group_configs, problem, topics_of};
+use ottla_admin_client::groups::all_groups;
+use ottla_admin_client::queues::accounting::{Accounting, NOT_COUNTED};
+use ottla_admin_client::queues::risks::{Risk, Risks, find_risks};
+use ottla_admin_client::queues::survey::retention_warning;
+use ottla_admin_client::queues::{
+    Queue, Totals, describe_queue, group_configs, problem, topics_of,
+};
 use ottla_base::printable::shown;
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table, print_text};
-use ottla_command::{notice, value};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_table, print_text};
+use ottla_cli_common::{notice, value};
 use ottla_protocol::messages::admin::QueuePartition;
 use ottla_state::groups::share::SHARE;
 use serde_json::{Map, Value, json};

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::consent::Consent;
-use ottla_admin::group_offsets::{Partition, non_empty_group};
-use ottla_admin::impact;
-use ottla_admin::offset_reset::{Target, target_offsets};
-use ottla_admin::queues::{check_queue_name, describe_queue, reset_queue};
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::group_offsets::{Partition, non_empty_group};
+use ottla_admin_client::impact;
+use ottla_admin_client::offset_reset::{Target, target_offsets};
+use ottla_admin_client::queues::{check_queue_name, describe_queue, reset_queue};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_table, print_text};
+use ottla_cli_common::position::Position;
+use ottla_cli_common::value;
 use ottla_client::Client;
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table, print_text};
-use ottla_command::position::Position;
-use ottla_command::value;
 use serde_json::json;
 
 /// Set the offsets from which a queue delivers records.

@@ -1,11 +1,11 @@
 //! Explains where a share group starts in a topic.
 
-pub(super) use ottla_admin::queues::OFFSET_RESET;
-use ottla_admin::queues::{describe_queue, group_configs};
+pub(super) use ottla_admin_client::queues::OFFSET_RESET;
+use ottla_admin_client::queues::{describe_queue, group_configs};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::position::Position;
+use ottla_cli_common::value::{shell_quote, shown};
 use ottla_client::Client;
-use ottla_command::connect::Failure;
-use ottla_command::position::Position;
-use ottla_command::value::{shell_quote, shown};
 
 /// Returns the command that delivers all records of a topic.
 pub(super) fn reset_command(group: &str, topic: &str) -> String {

@@ -10,9 +10,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::slice;
 use std::time::Duration;
 
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::{notice, value};
 use ottla_client::{Acknowledge, AcquiredRecord, ShareConsumer};
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::{notice, value};
 use rustix::fs::{Access, access};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::time::sleep;

@@ -1,11 +1,11 @@
 //! What the `ottla schema` commands share: the connection, value parsers and output.
 
-use ottla_admin::consent::Consent;
-use ottla_admin::registry::RegisteredSchema;
-use ottla_admin::registry_command::Retrying;
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::registry::RegisteredSchema;
+use ottla_admin_client::registry_command::Retrying;
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::value::{self, shown};
 use ottla_client::Client;
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::value::{self, shown};
 use ottla_config::lenient;
 use serde_json::{Value, json};
 

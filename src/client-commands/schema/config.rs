@@ -1,10 +1,10 @@
 //! `ottla schema config`.
 
-use ottla_admin::registry::call;
-use ottla_admin::registry::{if_found, settings_path};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table};
-use ottla_command::value;
+use ottla_admin_client::registry::call;
+use ottla_admin_client::registry::{if_found, settings_path};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_table};
+use ottla_cli_common::value;
 use ottla_config::COMPATIBILITY_LEVELS;
 use serde_json::{Map, Value, json};
 

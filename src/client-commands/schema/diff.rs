@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use ottla_admin::registry::{self, RegisteredSchema, Registry, call, escape};
-use ottla_admin::schema_diff::{diff, pretty, unified};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_text};
-use ottla_command::value::shown;
+use ottla_admin_client::registry::{self, RegisteredSchema, Registry, call, escape};
+use ottla_admin_client::schema_diff::{diff, pretty, unified};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_text};
+use ottla_cli_common::value::shown;
 use ottla_schema::{Schema, Strictness};
 use serde_json::{Value, json};
 

@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use ottla_admin::schema_import::download;
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::notice;
+use ottla_admin_client::schema_import::download;
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::notice;
 use serde_json::json;
 
 use super::{common, records};

@@ -2,11 +2,11 @@
 
 use std::io::{self, IsTerminal};
 
-use ottla_admin::registry::{self, RegisteredSchema, call, escape};
-use ottla_admin::schema_diff::pretty;
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{json_text, print_product};
-use ottla_command::value;
+use ottla_admin_client::registry::{self, RegisteredSchema, call, escape};
+use ottla_admin_client::schema_diff::pretty;
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{json_text, print_product};
+use ottla_cli_common::value;
 use serde_json::json;
 
 use super::common::{self, LATEST, printable};

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::registry::if_found;
-use ottla_admin::registry::{self, RegisteredSchema, Registry, call, escape};
-use ottla_admin::schema_import::download;
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table};
+use ottla_admin_client::registry::if_found;
+use ottla_admin_client::registry::{self, RegisteredSchema, Registry, call, escape};
+use ottla_admin_client::schema_import::download;
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_table};
 use serde_json::json;
 
 use super::common::{self, summary};

@@ -1,11 +1,11 @@
 //! The records of a `_schemas` topic, in which Confluent's registry, Karapace and Redpanda keep
 //! their state. Keys and values are JSON, and a null value removes its key.
 
-use ottla_admin::registry::RegisteredSchema;
-use ottla_admin::schema_import::catalog::{
+use ottla_admin_client::registry::RegisteredSchema;
+use ottla_admin_client::schema_import::catalog::{
     Catalog, PLACEHOLDER_SCHEMA, PLACEHOLDER_SUBJECT, Problem, context_scope,
 };
-use ottla_command::notice;
+use ottla_cli_common::notice;
 use ottla_state::schemas::names::{DEFAULT_CONTEXT, context_of, qualify};
 use serde::Deserialize;
 use serde_json::{Value, json};

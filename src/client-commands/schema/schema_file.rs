@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use ottla_command::connect::Failure;
+use ottla_cli_common::connect::Failure;
 use ottla_config::lenient;
 use ottla_schema::SCHEMA_BYTES_MAX;
 

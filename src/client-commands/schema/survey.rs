@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::registry::{RegisteredSchema, Registry, RegistryError};
-use ottla_admin::schema_import::catalog::{Catalog, VersionKey, key_of, referenced};
-use ottla_admin::schema_import::download;
+use ottla_admin_client::registry::{RegisteredSchema, Registry, RegistryError};
+use ottla_admin_client::schema_import::catalog::{Catalog, VersionKey, key_of, referenced};
+use ottla_admin_client::schema_import::download;
 use ottla_schema::{Dependency, InvalidSchema, Schema, Strictness};
 
 pub(crate) struct Survey {

@@ -1,12 +1,12 @@
 //! The cluster's activity at one moment, sorted for `ottla top`.
 
-use ottla_admin::activity::{
+use ottla_admin_client::activity::{
     self, ClientActivity, ClusterActivity, GroupActivity, TopicActivity, Traffic,
 };
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::host::units::now_ms;
+use ottla_cli_common::times::format_time;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
-use ottla_command::host::units::now_ms;
-use ottla_command::times::format_time;
 use ottla_protocol::api::ApiKey;
 use ottla_state::metadata::names::is_internal;
 use serde_json::{Value, json};

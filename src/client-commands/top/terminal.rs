@@ -3,8 +3,8 @@
 use std::future::pending;
 use std::io::{self, Read};
 
-use ottla_command::connect::Failure;
-use ottla_command::output::print_text;
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::output::print_text;
 use rustix::termios::{
     LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetwinsize, tcsetattr,
 };

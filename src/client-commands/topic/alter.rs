@@ -1,12 +1,12 @@
 //! `ottla topic alter`.
 
-use ottla_admin::configs::{APPEND, SET, SUBTRACT, config_change};
-use ottla_admin::consent::Consent;
-use ottla_admin::impact::{self, ConfigScope};
-use ottla_admin::outcome::{Outcome, check};
+use ottla_admin_client::configs::{APPEND, SET, SUBTRACT, config_change};
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::impact::{self, ConfigScope};
+use ottla_admin_client::outcome::{Outcome, check};
+use ottla_cli_common::connect::{Connect, Failure, config};
+use ottla_cli_common::value;
 use ottla_client::{Client, TOPIC_RESOURCE};
-use ottla_command::connect::{Connect, Failure, config};
-use ottla_command::value;
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 

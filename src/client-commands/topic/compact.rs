@@ -1,12 +1,12 @@
 //! `ottla topic compact`.
 
-use ottla_admin::consent::Consent;
-use ottla_admin::impact;
-use ottla_admin::outcome::{Outcome, check};
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::impact;
+use ottla_admin_client::outcome::{Outcome, check};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::print_json;
+use ottla_cli_common::{notice, value};
 use ottla_client::{Client, TOPIC_RESOURCE};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::print_json;
-use ottla_command::{notice, value};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::output::print_table;
 use ottla_client::{Client, ClientError, TOPIC_RESOURCE};
-use ottla_command::connect::Failure;
-use ottla_command::output::print_table;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::admin::{OttlaDescribeCompactionRequest, PartitionCompaction};

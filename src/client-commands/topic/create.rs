@@ -1,10 +1,10 @@
 //! `ottla topic create`.
 
-use ottla_admin::outcome::{Outcome, check};
-use ottla_command::config_value::parse_value;
-use ottla_command::connect::{Connect, Failure, Format, config, unconverted_config};
-use ottla_command::output::{print_json, print_table};
-use ottla_command::{notice, value};
+use ottla_admin_client::outcome::{Outcome, check};
+use ottla_cli_common::config_value::parse_value;
+use ottla_cli_common::connect::{Connect, Failure, Format, config, unconverted_config};
+use ottla_cli_common::output::{print_json, print_table};
+use ottla_cli_common::{notice, value};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics::{

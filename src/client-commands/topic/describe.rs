@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_table, print_text};
+use ottla_cli_common::value;
 use ottla_client::{Client, ClientError, ListedOffset, OffsetSpec, SOURCE_TOPIC};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table, print_text};
-use ottla_command::value;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use ottla_protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
 use serde_json::{Value, json};

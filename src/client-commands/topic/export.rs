@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
-use ottla_admin::group_offsets::commits;
-use ottla_admin::groups::all_groups;
+use ottla_admin_client::group_offsets::commits;
+use ottla_admin_client::groups::all_groups;
+use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::host::units::now_ms;
+use ottla_cli_common::{notice, value};
 use ottla_client::{Client, SOURCE_TOPIC};
-use ottla_command::connect::{Connect, Failure};
-use ottla_command::host::units::now_ms;
-use ottla_command::{notice, value};
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;

@@ -2,9 +2,9 @@
 
 use std::cmp::Ordering;
 
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table};
-use ottla_command::value;
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_table};
+use ottla_cli_common::value;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! Retries a step of a long-running operation across broker restarts and leader changes.
 
+use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, RETRY_PAUSE};
-use ottla_command::connect::Failure;
 use tokio::time::{Instant, sleep};
 
 /// Runs `step`, retrying retriable errors until the client's timeout expires. The step must be

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use ottla_cli_common::connect::Failure;
 use ottla_client::aborted::AbortedBatchFilter;
 use ottla_client::{
     Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request, group_by_leader,
 };
-use ottla_command::connect::Failure;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::FetchRequest;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_admin::activity::{self, TopicActivities, Traffic};
+use ottla_admin_client::activity::{self, TopicActivities, Traffic};
 use ottla_client::Client;
 use serde_json::Value;
 

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use ottla_admin::consent::Consent;
-use ottla_admin::hanging;
-use ottla_admin::hanging::{HangingTransaction, Scope};
-use ottla_admin::impact::counted;
-use ottla_admin::transactions::{check, with_retries};
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::hanging;
+use ottla_admin_client::hanging::{HangingTransaction, Scope};
+use ottla_admin_client::impact::counted;
+use ottla_admin_client::transactions::{check, with_retries};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_text};
+use ottla_cli_common::{notice, value};
 use ottla_client::{Client, ClientError, TransactionCoordinator, group_by_leader};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_text};
-use ottla_command::{notice, value};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::WriteTxnMarkersRequest;
 use ottla_protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};

@@ -1,11 +1,11 @@
 //! `ottla txn list`.
 
-use ottla_admin::hanging::{HangingTransaction, Scope};
-use ottla_admin::transactions::{TransactionDescription, with_retries};
-use ottla_admin::{hanging, transactions};
-use ottla_command::connect::{Connect, Failure, Format};
-use ottla_command::output::{print_json, print_table};
-use ottla_command::value;
+use ottla_admin_client::hanging::{HangingTransaction, Scope};
+use ottla_admin_client::transactions::{TransactionDescription, with_retries};
+use ottla_admin_client::{hanging, transactions};
+use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::output::{print_json, print_table};
+use ottla_cli_common::value;
 use ottla_protocol::messages::ListTransactionsRequest;
 use ottla_state::transactions::State;
 use serde_json::json;

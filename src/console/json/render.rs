@@ -6,7 +6,7 @@
 use std::fmt::Write;
 
 use maud::{Escaper, Markup, PreEscaped};
-use ottla_admin::json_tokens::{Kind, Token, Tokens};
+use ottla_admin_client::json_tokens::{Kind, Token, Tokens};
 
 use crate::show::counted;
 

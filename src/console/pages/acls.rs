@@ -1,13 +1,13 @@
 //! The page for listing, adding and deleting ACLs.
 
 use maud::{Markup, html};
-use ottla_admin::cluster_status::BROKER_RESOURCE;
-use ottla_admin::impact;
-use ottla_admin::rules;
-use ottla_admin::rules::{creation, exact_filter};
+use ottla_admin_client::cluster_status::BROKER_RESOURCE;
+use ottla_admin_client::impact;
+use ottla_admin_client::rules;
+use ottla_admin_client::rules::{creation, exact_filter};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::Failure;
-use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::extension::ENFORCE;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;

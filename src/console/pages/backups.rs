@@ -1,9 +1,11 @@
 //! The page for the backups in the object store.
 
 use maud::{Markup, html};
-use ottla_admin::backups::{BackupCatalog, describe_topics, keep_deleted_text, uncovered_topics};
-use ottla_admin::cluster_status::describe;
-use ottla_admin::storage_status::{
+use ottla_admin_client::backups::{
+    BackupCatalog, describe_topics, keep_deleted_text, uncovered_topics,
+};
+use ottla_admin_client::cluster_status::describe;
+use ottla_admin_client::storage_status::{
     Ownership, StorageStatus, describe_any, fetch_ownership, fetch_storage, restorable_text,
 };
 use ottla_client::Client;

@@ -1,10 +1,10 @@
 //! Renders the configs of a topic or broker. A topic's configs are edited in their rows.
 
 use maud::{Markup, html};
-use ottla_admin::configs::humanize;
+use ottla_admin_client::configs::humanize;
+use ottla_http_server::guard::Access;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult as Entry;
 use ottla_state::topic_config::{self, ConfigType, Source, Validator};
-use ottla_web::guard::Access;
 
 use crate::config_input;
 use crate::page_request::PageRequest;

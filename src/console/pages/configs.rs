@@ -1,12 +1,12 @@
 //! The pages that show the configs of a topic or broker, and the change of a topic's config.
 
 use maud::html;
-use ottla_admin::cluster_status::BROKER_RESOURCE;
-use ottla_admin::configs::{config_change, suggest_topic_config};
-use ottla_admin::impact::{self, ConfigScope};
+use ottla_admin_client::cluster_status::BROKER_RESOURCE;
+use ottla_admin_client::configs::{config_change, suggest_topic_config};
+use ottla_admin_client::impact::{self, ConfigScope};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value;
 use ottla_client::{Client, ClientError, TOPIC_RESOURCE};
-use ottla_command::connect::Failure;
-use ottla_command::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult as Entry,

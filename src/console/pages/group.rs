@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
-use ottla_admin::group_description::{Assignment, Member, StreamsMember, describe_group};
-use ottla_admin::group_offsets::{Partition, committed};
-use ottla_admin::impact;
+use ottla_admin_client::group_description::{Assignment, Member, StreamsMember, describe_group};
+use ottla_admin_client::group_offsets::{Partition, committed};
+use ottla_admin_client::impact;
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::host::units::now_ms;
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::Failure;
-use ottla_command::host::units::now_ms;
 use ottla_metrics::report::LagSample;
 use ottla_protocol::messages::DeleteGroupsRequest;
 use ottla_state::metadata::names::OFFSETS_TOPIC;

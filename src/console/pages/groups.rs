@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
-use ottla_admin::activity::group_lags;
+use ottla_admin_client::activity::group_lags;
 use ottla_client::Client;
 use ottla_protocol::messages::OttlaDescribeQueuesRequest;
 use ottla_protocol::messages::list_groups::ListedGroup;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
-use ottla_admin::links::{LinkStatus, MirrorState, MirrorStatus, Progress, describe};
+use ottla_admin_client::links::{LinkStatus, MirrorState, MirrorStatus, Progress, describe};
 use ottla_client::Client;
 
 use crate::page_request::{PageRequest, PageResult, page};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use maud::html;
+use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use maud::{Markup, html};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::position::Position;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
-use ottla_command::position::Position;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 
 use super::message_list::{message_table, search_form};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use ottla_admin::activity::{self, TopicActivities, TopicActivity};
-use ottla_admin::cluster_status::{add_storage, fetch_detailed_health};
-use ottla_admin::health::{Broker, Health};
+use ottla_admin_client::activity::{self, TopicActivities, TopicActivity};
+use ottla_admin_client::cluster_status::{add_storage, fetch_detailed_health};
+use ottla_admin_client::health::{Broker, Health};
 use ottla_client::{Client, ClientError};
 use ottla_metrics::report::{BrokerReport, KEPT_MS, Rates};
 use ottla_protocol::messages::DescribeLogDirsRequest;

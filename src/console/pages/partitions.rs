@@ -1,12 +1,12 @@
 //! The page for leaderless and under-replicated partitions, and for reassignments.
 
 use maud::{Markup, html};
-use ottla_admin::cluster_status::fetch_detailed_health;
-use ottla_admin::health::{Health, Partition};
-use ottla_admin::impact;
+use ottla_admin_client::cluster_status::fetch_detailed_health;
+use ottla_admin_client::health::{Health, Partition};
+use ottla_admin_client::impact;
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::Failure;
-use ottla_command::value;
 use ottla_config::lenient;
 use ottla_protocol::messages::AlterPartitionReassignmentsRequest;
 use ottla_protocol::messages::alter_partition_reassignments::{

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use maud::html;
-use ottla_admin::impact;
-use ottla_admin::serdes::{Part, SchemaCache};
+use ottla_admin_client::impact;
+use ottla_admin_client::serdes::{Part, SchemaCache};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::host::units::now_ms;
 use ottla_client::Client;
 use ottla_client::partitioner::Partitioner;
 use ottla_client::sender::Sender;
-use ottla_command::connect::Failure;
-use ottla_command::host::units::now_ms;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::record::NewRecord;

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use maud::{Markup, html};
-use ottla_admin::registry::{self, RegistryError};
-use ottla_admin::serdes::{Encoder, Part, SchemaCache, SchemaChoice};
-use ottla_admin::topics::latest_topic_configs;
+use ottla_admin_client::registry::{self, RegistryError};
+use ottla_admin_client::serdes::{Encoder, Part, SchemaCache, SchemaChoice};
+use ottla_admin_client::topics::latest_topic_configs;
+use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
-use ottla_input::{FormRecord, encode_form};
+use ottla_record_input::{FormRecord, encode_form};
 use ottla_state::schemas::names::qualify;
 use ottla_state::topic_config::schema_context;
 

@@ -1,13 +1,13 @@
 //! The form that creates a queue.
 
 use maud::{Markup, html};
-use ottla_admin::configs::{config_change, parse_value};
-use ottla_admin::impact;
-use ottla_admin::queues::BACKOFF;
-use ottla_admin::queues::create::{NewQueue, create_queue};
+use ottla_admin_client::configs::{config_change, parse_value};
+use ottla_admin_client::impact;
+use ottla_admin_client::queues::BACKOFF;
+use ottla_admin_client::queues::create::{NewQueue, create_queue};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
-use ottla_command::value;
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
 use ottla_state::topic_config::Values;
 

@@ -1,14 +1,16 @@
 //! The pages that list the share groups and show one of them.
 
 use maud::{Markup, html};
-use ottla_admin::configs::humanize;
-use ottla_admin::queues::accounting::{Accounting, NOT_COUNTED};
-use ottla_admin::queues::risks::{Risks, find_risks};
-use ottla_admin::queues::survey::retention_warning;
-use ottla_admin::queues::{Queue, Totals, describe_queue, group_configs, problem, topics_of};
-use ottla_admin::redrive::{Limits, Plan};
+use ottla_admin_client::configs::humanize;
+use ottla_admin_client::queues::accounting::{Accounting, NOT_COUNTED};
+use ottla_admin_client::queues::risks::{Risks, find_risks};
+use ottla_admin_client::queues::survey::retention_warning;
+use ottla_admin_client::queues::{
+    Queue, Totals, describe_queue, group_configs, problem, topics_of,
+};
+use ottla_admin_client::redrive::{Limits, Plan};
+use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
 use ottla_protocol::messages::admin::QueuePartition;
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
 use ottla_state::groups::share::SHARE;

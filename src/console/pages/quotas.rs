@@ -1,10 +1,10 @@
 //! The page for listing, setting and deleting client quotas.
 
 use maud::{Markup, html};
-use ottla_admin::impact;
-use ottla_admin::quotas::{alter, describe, quota, rate};
+use ottla_admin_client::impact;
+use ottla_admin_client::quotas::{alter, describe, quota, rate};
+use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
 use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
 use ottla_protocol::messages::describe_client_quotas::{EntityData, EntryData};
 use ottla_state::access::{EntityType, Quota};

@@ -4,12 +4,14 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use ottla_admin::group_offsets::{Partition, active_members, commit, committed, non_empty_group};
-use ottla_admin::impact;
-use ottla_admin::offset_reset::{Target, target_offsets};
+use ottla_admin_client::group_offsets::{
+    Partition, active_members, commit, committed, non_empty_group,
+};
+use ottla_admin_client::impact;
+use ottla_admin_client::offset_reset::{Target, target_offsets};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
-use ottla_command::value;
 use ottla_config::lenient;
 
 use super::group::check_creates_nothing;

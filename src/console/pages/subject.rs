@@ -1,8 +1,8 @@
 //! The pages for one subject: a version with its schema, and the difference between two versions.
 
 use maud::{Markup, html};
-use ottla_admin::registry::{self, RegisteredSchema, RegistryError, escape};
-use ottla_admin::schema_diff::{diff, pretty};
+use ottla_admin_client::registry::{self, RegisteredSchema, RegistryError, escape};
+use ottla_admin_client::schema_diff::{diff, pretty};
 use ottla_client::Client;
 use ottla_state::schemas::names::{context_of, qualify};
 use serde_json::Value;

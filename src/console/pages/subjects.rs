@@ -2,11 +2,11 @@
 //! the forms that register a schema and delete a subject.
 
 use maud::{Markup, html};
-use ottla_admin::impact;
-use ottla_admin::registry::{self, Reference, RegisteredSchema, RegistryError, escape};
-use ottla_admin::schema_diff::pretty;
+use ottla_admin_client::impact;
+use ottla_admin_client::registry::{self, Reference, RegisteredSchema, RegistryError, escape};
+use ottla_admin_client::schema_diff::pretty;
+use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::Failure;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_state::schemas::names::split;
 use serde_json::{Value, json};

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::Failure;
-use ottla_command::value;
+use ottla_http_server::guard::Access;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
-use ottla_web::guard::Access;
 
 use super::topic_activity;
 use crate::dialog::dialog;

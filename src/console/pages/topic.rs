@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 
 use maud::html;
-use ottla_admin::impact;
-use ottla_admin::topic_backup::{deletion_note, fetch_keep_deleted_ms, prepare_deletion};
-use ottla_admin::topics::{check_keeps_groups, delete_topics_by_id};
+use ottla_admin_client::impact;
+use ottla_admin_client::topic_backup::{deletion_note, fetch_keep_deleted_ms, prepare_deletion};
+use ottla_admin_client::topics::{check_keeps_groups, delete_topics_by_id};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::Failure;
-use ottla_command::value;
+use ottla_http_server::guard::Access;
 use ottla_protocol::messages::create_partitions::CreatePartitionsTopic;
 use ottla_protocol::messages::describe_log_dirs::DescribableLogDirTopic;
 use ottla_protocol::messages::metadata::MetadataResponsePartition;
 use ottla_protocol::messages::{CreatePartitionsRequest, DescribeLogDirsRequest};
-use ottla_web::guard::Access;
 
 use super::tabs::{Tab, requested_topic, timeout_ms, topic_page};
 use super::{messages, topic_activity};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use ottla_admin::activity::{self, TopicActivities, TopicActivity, Traffic};
+use ottla_admin_client::activity::{self, TopicActivities, TopicActivity, Traffic};
 use ottla_client::Client;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use tokio::time::{Instant, timeout_at};

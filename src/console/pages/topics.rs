@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use ottla_admin::activity::{self, TopicActivity, Traffic};
-use ottla_admin::cluster_status::topic_names;
-use ottla_admin::configs::{humanize, suggest_topic_config};
+use ottla_admin_client::activity::{self, TopicActivity, Traffic};
+use ottla_admin_client::cluster_status::topic_names;
+use ottla_admin_client::configs::{humanize, suggest_topic_config};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
-use ottla_command::connect::Failure;
-use ottla_command::value;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::metadata::MetadataResponseTopic;

@@ -1,12 +1,12 @@
 //! The page for transactional ids and hanging transactions.
 
 use maud::{Markup, html};
-use ottla_admin::hanging::Scope;
-use ottla_admin::transactions::with_retries;
-use ottla_admin::{hanging, transactions};
+use ottla_admin_client::hanging::Scope;
+use ottla_admin_client::transactions::with_retries;
+use ottla_admin_client::{hanging, transactions};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
-use ottla_command::value;
 use ottla_protocol::messages::ListTransactionsRequest;
 
 use crate::page_request::{PageRequest, PageResult, page};

@@ -1,11 +1,11 @@
 //! The page for managing users who authenticate with a password.
 
 use maud::{Markup, html};
-use ottla_admin::impact;
-use ottla_admin::users::{delete_password, describe, mechanisms, set_password};
+use ottla_admin_client::impact;
+use ottla_admin_client::users::{delete_password, describe, mechanisms, set_password};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
-use ottla_command::value;
 
 use crate::confirmation::{Confirmation, PlanResult};
 use crate::dialog::dialog;

@@ -2,12 +2,12 @@
 
 use axum::http::header;
 use bytes::Bytes;
-use ottla_admin::serdes::{Encoder, Part, SchemaChoice};
-use ottla_input::Converter;
-use ottla_input::notes::Notes;
-use ottla_input::options::{self, Frontend, Options};
+use ottla_admin_client::serdes::{Encoder, Part, SchemaChoice};
+use ottla_http_server::body::media_type;
+use ottla_record_input::Converter;
+use ottla_record_input::notes::Notes;
+use ottla_record_input::options::{self, Frontend, Options};
 use ottla_schema::text::TextOptions;
-use ottla_web::body::media_type;
 
 use crate::error::{ApiError, ApiResult};
 use crate::producer::Headers;
@@ -173,7 +173,7 @@ fn input_options(request: &Request, format: Format) -> ApiResult<Options> {
         _ => Err("expected gateway or cli".to_owned()),
     };
     let columns = request.target.all("columns").flat_map(|it| it.split(','));
-    let columns: Result<_, _> = columns.map(ottla_command::value::name).collect();
+    let columns: Result<_, _> = columns.map(ottla_cli_common::value::name).collect();
     let declared = || options::encoding(charset(request, format)?).ok();
     Ok(Options {
         frontend: Frontend::Gateway,

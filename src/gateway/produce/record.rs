@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_admin::serdes::Part;
-use ottla_input::Converter;
-use ottla_input::json::problem;
+use ottla_admin_client::serdes::Part;
+use ottla_record_input::Converter;
+use ottla_record_input::json::problem;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;

@@ -7,8 +7,8 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use ottla_client::{Acknowledge, AcquiredRecord, ShareConsumer};
+use ottla_http_server::body::BodyLimits;
 use ottla_net::BoxFuture;
-use ottla_web::body::BodyLimits;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ottla_archive::{fillers, final_fillers};
+use ottla_archiver::{fillers, final_fillers};
 use ottla_base::ids::{Offset, Timestamp};
 use ottla_client::{Batches, BatchesError};
 use ottla_protocol::batch::{BatchHeader, MAGIC};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::join;
-use ottla_admin::links::MirrorState;
+use ottla_admin_client::links::MirrorState;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{PartitionId, TopicId};
 use ottla_base::sync::Mutex;

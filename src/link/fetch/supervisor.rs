@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_admin::links::MirrorState;
-use ottla_admin::links::topics::synced_configs;
+use ottla_admin_client::links::MirrorState;
+use ottla_admin_client::links::topics::synced_configs;
 use ottla_base::ids::{PartitionId, TopicId};
 use ottla_base::printable::shown;
 use ottla_base::sync::end_broker_on_panic;

@@ -1,7 +1,7 @@
 //! Sizes the gap of a failover, and builds its batches. Pure.
 
 use bytes::Bytes;
-use ottla_archive::final_fillers;
+use ottla_archiver::final_fillers;
 use ottla_base::ids::{ProducerIdentity, Timestamp};
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::marker::Marker;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::group_offsets::active_members;
-use ottla_admin::links::MirrorState;
+use ottla_admin_client::group_offsets::active_members;
+use ottla_admin_client::links::MirrorState;
 use ottla_base::ids::PartitionId;
 use ottla_client::Client;
 use ottla_state::links::{Link, Mirror};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::links::topics::fence_of;
+use ottla_admin_client::links::topics::fence_of;
 use ottla_base::ids::PartitionId;
 use ottla_state::access::AccessChange;
 use ottla_state::links::{Link, LinkChange, Mirror, MirrorPhase};

@@ -1,7 +1,7 @@
 //! Creates, changes, pauses and deletes links.
 
 use futures::future::try_join_all;
-use ottla_admin::links::{Outcome, Patterns, Settings};
+use ottla_admin_client::links::{Outcome, Patterns, Settings};
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::ProducerId;
 use ottla_state::links::{Link, LinkChange, MirrorPhase, SchemaSync};

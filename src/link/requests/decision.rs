@@ -1,6 +1,6 @@
 //! What the requests share.
 
-use ottla_admin::links::{Outcome, Patterns};
+use ottla_admin_client::links::{Outcome, Patterns};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_state::links::{Link, LinkChange, MirrorPhase};
 use ottla_state::metadata::{ClusterMetadata, Record};

@@ -1,8 +1,8 @@
 //! Decides a failover. Nothing here contacts the source.
 
-use ottla_admin::links::{FailoverOptions, MirrorState, Outcome};
+use ottla_admin_client::links::{FailoverOptions, MirrorState, Outcome};
 use ottla_base::ids::ProducerId;
-use ottla_command::times::format_span;
+use ottla_cli_common::times::format_span;
 use ottla_state::links::{Failover, Link, LinkChange, Mirror, MirrorPhase, SchemaSync};
 use ottla_state::metadata::Record;
 

@@ -1,6 +1,6 @@
 //! Checks a promotion, and begins it.
 
-use ottla_admin::links::{Outcome, Patterns, PromoteOptions};
+use ottla_admin_client::links::{Outcome, Patterns, PromoteOptions};
 use ottla_client::Client;
 use ottla_state::links::{Link, LinkChange, Mirror, MirrorPhase, SchemaSync};
 use ottla_state::metadata::Record;

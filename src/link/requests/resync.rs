@@ -1,7 +1,7 @@
 //! Replaces mirrors with empty ones.
 
-use ottla_admin::links::Outcome;
-use ottla_admin::links::topics::synced_configs;
+use ottla_admin_client::links::Outcome;
+use ottla_admin_client::links::topics::synced_configs;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_state::links::{Link, Mirror, MirrorPhase, Reversal};
 use ottla_state::metadata::Record;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::links::{
+use ottla_admin_client::links::{
     LinkStatus, MirrorState, MirrorStatus, Outcome, Patterns, Progress, Settings,
 };
 use ottla_base::ids::{PartitionId, ProducerId};

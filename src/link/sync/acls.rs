@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use ottla_admin::acls::describe_acls;
-use ottla_admin::links::topics::fence_of;
-use ottla_admin::links::{LinkStatus, MirrorState};
+use ottla_admin_client::acls::describe_acls;
+use ottla_admin_client::links::topics::fence_of;
+use ottla_admin_client::links::{LinkStatus, MirrorState};
 use ottla_client::Client;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_server::handlers::create_acls;

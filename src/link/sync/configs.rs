@@ -1,6 +1,6 @@
 //! Keeps the effective configs of mirrors equal to the source's.
 
-use ottla_admin::links::topics::synced_configs;
+use ottla_admin_client::links::topics::synced_configs;
 use ottla_client::Client;
 use ottla_state::links::{Link, LinkChange, Mirror};
 use ottla_state::metadata::configs::ConfigOp;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::links::{LinkStatus, MirrorState};
-use ottla_admin::queues::group_configs;
+use ottla_admin_client::links::{LinkStatus, MirrorState};
+use ottla_admin_client::queues::group_configs;
 use ottla_base::ids::TopicId;
 use ottla_client::Client;
 use ottla_state::links::{Link, MirrorPhase};

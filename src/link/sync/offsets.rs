@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::group_offsets::commits_stable_in;
-use ottla_admin::groups::all_groups;
-use ottla_admin::links::Patterns;
+use ottla_admin_client::group_offsets::commits_stable_in;
+use ottla_admin_client::groups::all_groups;
+use ottla_admin_client::links::Patterns;
 use ottla_base::ids::PartitionId;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::error_code::ErrorCode;

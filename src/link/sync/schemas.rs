@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use bytes::Bytes;
-use ottla_admin::http_registry::HttpRegistry;
-use ottla_admin::registry::{
+use ottla_admin_client::http_registry::HttpRegistry;
+use ottla_admin_client::registry::{
     RegisteredSchema, Registry, RegistryError, call, escape, if_found, settings_path,
 };
-use ottla_admin::schema_import::catalog::{
+use ottla_admin_client::schema_import::catalog::{
     Catalog, GLOBAL_SCOPE, context_scope, describe_scope, key_of,
 };
-use ottla_admin::schema_import::plan::{IMPORT, Plan};
-use ottla_admin::schema_import::{apply, download};
-use ottla_command::connect::Failure;
+use ottla_admin_client::schema_import::plan::{IMPORT, Plan};
+use ottla_admin_client::schema_import::{apply, download};
+use ottla_cli_common::connect::Failure;
 use ottla_net::BoxFuture;
 use ottla_server::schemas::RegistryRequest;
 use ottla_state::links::{Link, SchemaSync};

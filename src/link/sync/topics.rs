@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ottla_admin::impact::counted;
-use ottla_admin::links::MirrorState;
-use ottla_admin::links::topics::synced_configs;
+use ottla_admin_client::impact::counted;
+use ottla_admin_client::links::MirrorState;
+use ottla_admin_client::links::topics::synced_configs;
 use ottla_base::ids::TopicId;
 use ottla_client::Client;
 use ottla_controller::placement::avoided_brokers;

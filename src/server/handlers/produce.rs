@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use ottla_base::ids::{BrokerId, Offset, PartitionId, PartitionIndex, TopicId};
-use ottla_budget::WAIT_MAX;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::frame::decode_request;
@@ -16,6 +15,7 @@ use ottla_protocol::messages::produce::{
 };
 use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
 use ottla_replica::{AppendWaitResult, ELECTION_WAIT_MAX, PendingAppend, SubmitError};
+use ottla_schema_budget::WAIT_MAX;
 use ottla_state::access::{Operation, Quota};
 use ottla_state::links::MirrorPhase;
 use ottla_state::metadata::ClusterMetadata;

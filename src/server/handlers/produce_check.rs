@@ -5,7 +5,6 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use ottla_base::ids::Timestamp;
-use ottla_budget::Shortage;
 use ottla_protocol::batch;
 use ottla_protocol::batch::{BatchError, BatchHeader, HEADER_BYTES};
 use ottla_protocol::compression::Compression;
@@ -14,6 +13,7 @@ use ottla_protocol::messages::produce::{BatchIndexAndErrorMessage, PartitionProd
 use ottla_protocol::record::{Framing, renumbered};
 use ottla_protocol::record_check::check_sized_records;
 use ottla_protocol::value::Text;
+use ottla_schema_budget::Shortage;
 use ottla_state::topic_config::{TimestampType, TopicConfig};
 
 use crate::error;

@@ -5,13 +5,13 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use ottla_base::ids::TopicId;
-use ottla_budget::Reservation;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::record::RecordContents;
 use ottla_protocol::value::Text;
 use ottla_schema::Schema;
 use ottla_schema::framing::{Framed, KEY_HEADER, SchemaRef, VALUE_HEADER};
+use ottla_schema_budget::Reservation;
 use ottla_state::metadata::ClusterVersion;
 use ottla_state::schemas::names::qualify;
 use ottla_state::schemas::{Guid, SchemaStore, StoredSchema};

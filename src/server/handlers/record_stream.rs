@@ -4,10 +4,10 @@
 use std::io::Read as _;
 use std::ops::ControlFlow;
 
-use ottla_budget::Reservation;
 use ottla_protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, RecordError};
 use ottla_protocol::compression::{Compression, decoder_bytes};
 use ottla_protocol::record::{RecordContents, get_length, split};
+use ottla_schema_budget::Reservation;
 
 use super::produce_check::BatchRejection;
 
@@ -100,8 +100,8 @@ impl<F: FnMut(i32, RecordContents<'_>) -> ControlFlow<()>> RecordCursor<F> {
 
 #[cfg(test)]
 mod tests {
-    use ottla_budget::MemoryBudget;
     use ottla_protocol::record::{BatchBuilder, NewRecord};
+    use ottla_schema_budget::MemoryBudget;
 
     use super::*;
 

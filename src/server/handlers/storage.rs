@@ -3,9 +3,9 @@
 mod backups;
 mod response;
 
-use ottla_archive::restore_request::{ClusterRestore, RestoreOptions, restore_cluster};
-use ottla_archive::topic_copy::{CopyRequest, copy_topic, find_source};
-use ottla_archive::{ArchiveError, StoreError, check_owner};
+use ottla_archiver::restore_request::{ClusterRestore, RestoreOptions, restore_cluster};
+use ottla_archiver::topic_copy::{CopyRequest, copy_topic, find_source};
+use ottla_archiver::{ArchiveError, StoreError, check_owner};
 use ottla_base::ids::{PartitionId, PartitionIndex, Timestamp};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::admin::{

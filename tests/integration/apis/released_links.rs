@@ -1,6 +1,6 @@
 //! Tests the state that cluster version 16 stores (see `tests/golden/make --links`).
 
-use ottla_admin::links::{LinkStatus, MirrorState};
+use ottla_admin_client::links::{LinkStatus, MirrorState};
 use ottla_protocol::error_code::ErrorCode;
 use serde_json::Value;
 

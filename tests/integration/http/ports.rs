@@ -3,11 +3,11 @@
 use std::net::TcpListener;
 
 use ottla_config::{Config, HttpListen};
+use ottla_http_server::port::{OpenPort, PortSettings};
 use ottla_metrics::PortMetrics;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics::CreatableTopicConfig;
-use ottla_web::port::{OpenPort, PortSettings};
 use tokio::runtime::Handle;
 
 use super::kit::{Broker, PORTS};

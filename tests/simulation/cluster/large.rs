@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_admin::cluster_status::BROKER_RESOURCE;
+use ottla_admin_client::cluster_status::BROKER_RESOURCE;
 use ottla_base::ids::{BrokerId, PartitionId};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};

@@ -1,6 +1,6 @@
 //! A source that loses records which are already mirrored.
 
-use ottla_admin::links::{Action, MirrorState};
+use ottla_admin_client::links::{Action, MirrorState};
 use ottla_protocol::messages::DeleteTopicsRequest;
 
 use super::client::{Client, Log};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use futures::FutureExt;
 use futures::future::join_all;
-use ottla_admin::links::{Action, FailoverOptions, MirrorState};
+use ottla_admin_client::links::{Action, FailoverOptions, MirrorState};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_state::links::FailoverPlan;
 

@@ -1,6 +1,6 @@
 //! The operator's requests about the link.
 
-use ottla_admin::links::{
+use ottla_admin_client::links::{
     Action, LinkRequest, LinkStatus, MirrorState, MirrorStatus, Outcome, PromoteOptions, Settings,
 };
 use ottla_protocol::error_code::ErrorCode;

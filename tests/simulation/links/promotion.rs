@@ -2,7 +2,7 @@
 
 use futures::FutureExt;
 use futures::future::join_all;
-use ottla_admin::links::{Action, MirrorState};
+use ottla_admin_client::links::{Action, MirrorState};
 use ottla_protocol::error_code::ErrorCode;
 
 use super::client::Client;

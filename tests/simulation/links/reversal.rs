@@ -1,7 +1,7 @@
 //! The way back after a failover. Here, the target is the cluster that becomes a mirror.
 
 use futures::FutureExt;
-use ottla_admin::links::{Action, MirrorState, MirrorStatus};
+use ottla_admin_client::links::{Action, MirrorState, MirrorStatus};
 
 use super::client::{Client, Log};
 use super::mirroring::commit;

@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use ottla_base::flaws::Flaw;
-use ottla_store::memory::Faults;
+use ottla_bucket::memory::Faults;
 
 use super::world::{BEFORE_LEDGERS, Outcome, Plan, Script, ms};
 use super::{damage, directed, forks, random, restore};

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use ottla_base::flaws::Flaw;
+use ottla_bucket::names::{OWNERS, ObjectName, partition_directory};
 use ottla_protocol::messages::OttlaStorageRequest;
 use ottla_protocol::messages::admin::storage_action;
-use ottla_store::names::{OWNERS, ObjectName, partition_directory};
 use tokio::time::sleep;
 
 use super::clients::{Client, EARLIEST_LOCAL, EVICTED};

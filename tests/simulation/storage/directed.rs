@@ -4,6 +4,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_bucket::memory::{Faults, MemoryStore, Outage};
+use ottla_bucket::names::partition_directory;
 use ottla_log::disk::{Disk, Open};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
@@ -12,8 +14,6 @@ use ottla_protocol::messages::{
     IncrementalAlterConfigsRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
 };
 use ottla_state::metadata::ClusterVersion;
-use ottla_store::memory::{Faults, MemoryStore, Outage};
-use ottla_store::names::partition_directory;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_base::flaws::Flaw;
+use ottla_bucket::OWNERSHIP_LEASE;
+use ottla_bucket::memory::Faults;
 use ottla_protocol::messages::admin::storage_action;
-use ottla_store::OWNERSHIP_LEASE;
-use ottla_store::memory::Faults;
 use tokio::time::{Instant, sleep};
 
 use super::clients::{Client, EVICTED};

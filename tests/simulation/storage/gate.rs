@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
-use ottla_store::{Listed, ObjectStore, PutMode, StoreFuture};
+use ottla_bucket::{Listed, ObjectStore, PutMode, StoreFuture};
 
 use crate::cluster::clients::pause;
 

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ottla_base::ids::{PartitionId, Term};
+use ottla_bucket::envelope;
+use ottla_bucket::memory::Change;
+use ottla_bucket::names::{HEAD, ObjectName, owner_name, page_copy, partition_directory, row_path};
 use ottla_state::archive::{ArchiveState, Head, Page, Row};
-use ottla_store::envelope;
-use ottla_store::memory::Change;
-use ottla_store::names::{HEAD, ObjectName, owner_name, page_copy, partition_directory, row_path};
 use prost::Message;
 use tokio::time::sleep;
 

@@ -1,6 +1,6 @@
 //! A random workload under random faults of the brokers, the network and the store.
 
-use ottla_store::memory::{Faults, Outage};
+use ottla_bucket::memory::{Faults, Outage};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

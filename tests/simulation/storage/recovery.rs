@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use ottla_store::names::partition_directory;
+use ottla_bucket::names::partition_directory;
 use tokio::time::sleep;
 
 use super::clients::{Client, EVICTED};

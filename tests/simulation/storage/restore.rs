@@ -2,11 +2,11 @@
 
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::Timestamp;
+use ottla_bucket::OWNERSHIP_LEASE;
+use ottla_bucket::memory::MemoryStore;
+use ottla_bucket::names::owner_name;
 use ottla_protocol::messages::OffsetFetchRequest;
 use ottla_protocol::messages::offset_fetch::OffsetFetchRequestTopic;
-use ottla_store::OWNERSHIP_LEASE;
-use ottla_store::memory::MemoryStore;
-use ottla_store::names::owner_name;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

@@ -1,5 +1,6 @@
 //! The clients of a randomized run. Those that write stop when the fault schedule is over.
 
+use ottla_bucket::names::topic_directory;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::extension::LEVEL_FEATURE;
 use ottla_protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -12,7 +13,6 @@ use ottla_protocol::messages::{
     DeleteRecordsRequest, DeleteTopicsRequest, OffsetCommitRequest, UpdateFeaturesRequest,
 };
 use ottla_state::metadata::ClusterVersion;
-use ottla_store::names::topic_directory;
 use tokio::time::sleep;
 
 use super::clients::{

@@ -11,10 +11,10 @@ use ottla_base::clock::Clock;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, PartitionId};
 use ottla_broker::Tuning;
+use ottla_bucket::memory::{Faults, MemoryStore};
 use ottla_config::Config;
 use ottla_replica::Replica;
 use ottla_state::metadata::ClusterVersion;
-use ottla_store::memory::{Faults, MemoryStore};
 use tokio::time::{Instant, sleep};
 
 use super::gate::{Gate, GatedStore};

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::time::Duration;
 
-use ottla_admin::group_offsets::committed;
+use ottla_admin_client::group_offsets::committed;
+use ottla_cli_common::connect::Failure;
 use ottla_client::{Batches, Client, ClientError, OffsetSpec, fetch_request, group_by_leader};
-use ottla_command::connect::Failure;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::consumer_group_heartbeat::TopicPartitions;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;

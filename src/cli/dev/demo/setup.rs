@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use ottla_admin::configs::SET;
-use ottla_admin::queues::{alter_group_configs, group_configs};
-use ottla_admin::registry::{self, RegisteredSchema, RegistryError};
-use ottla_admin::serdes::{Encoder, SchemaCache, SchemaChoice};
+use ottla_admin_client::configs::SET;
+use ottla_admin_client::queues::{alter_group_configs, group_configs};
+use ottla_admin_client::registry::{self, RegisteredSchema, RegistryError};
+use ottla_admin_client::serdes::{Encoder, SchemaCache, SchemaChoice};
+use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, ClientError, RETRY_PAUSE};
-use ottla_command::connect::Failure;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
@@ -119,5 +119,5 @@ async fn set_quota(client: &mut Client) -> Result<(), Failure> {
             remove: false,
         }],
     };
-    Ok(ottla_admin::quotas::alter(client, entry, false, "setting a quota").await?)
+    Ok(ottla_admin_client::quotas::alter(client, entry, false, "setting a quota").await?)
 }

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
+use ottla_cli_common::connect::{DEFAULT_TIMEOUT, Failure};
+use ottla_cli_common::login::Login;
 use ottla_client::{Client, Credentials};
-use ottla_command::connect::{DEFAULT_TIMEOUT, Failure};
-use ottla_command::login::Login;
 
 /// The cluster that the demo runs on.
 pub struct DemoTarget {

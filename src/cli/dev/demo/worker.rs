@@ -3,8 +3,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use ottla_cli_common::connect::Failure;
 use ottla_client::{Acknowledge, AcquiredRecord, ShareConsumer};
-use ottla_command::connect::Failure;
 use serde_json::Value;
 use tokio::time::sleep;
 

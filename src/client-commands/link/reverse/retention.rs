@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use ottla_admin::links::topics::synced_configs;
-use ottla_admin::links::{self, MirrorState, Outcome};
+use ottla_admin_client::links::topics::synced_configs;
+use ottla_admin_client::links::{self, MirrorState, Outcome};
+use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
 use ottla_state::topic_config::Values;
 
 /// Returns the first config by which `theirs` deletes records that `ours` keeps.

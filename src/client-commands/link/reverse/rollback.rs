@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ottla_admin::group_offsets::{active_members, commit_with_metadata, commits};
-use ottla_admin::groups::all_groups;
-use ottla_admin::links::topics::fence_of;
-use ottla_admin::links::{LinkStatus, MirrorStatus, Outcome, Patterns};
-use ottla_admin::rules;
+use ottla_admin_client::group_offsets::{active_members, commit_with_metadata, commits};
+use ottla_admin_client::groups::all_groups;
+use ottla_admin_client::links::topics::fence_of;
+use ottla_admin_client::links::{LinkStatus, MirrorStatus, Outcome, Patterns};
+use ottla_admin_client::rules;
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::notice;
+use ottla_cli_common::value::shown;
 use ottla_client::{Client, ClientError, OffsetSpec};
-use ottla_command::connect::Failure;
-use ottla_command::notice;
-use ottla_command::value::shown;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::DeleteAclsRequest;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;

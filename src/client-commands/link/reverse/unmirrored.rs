@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use ottla_admin::impact::counted;
-use ottla_admin::links::MirrorStatus;
+use ottla_admin_client::impact::counted;
+use ottla_admin_client::links::MirrorStatus;
+use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, OffsetSpec};
-use ottla_command::connect::Failure;
 use ottla_protocol::record::Record;
 
 use crate::link::reader::{Reader, Verdict, configs_of, offset};

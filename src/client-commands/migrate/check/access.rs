@@ -1,6 +1,6 @@
 //! Checks ACLs, users and quotas.
 
-use ottla_admin::impact::counted;
+use ottla_admin_client::impact::counted;
 use ottla_security::ADMIN;
 use ottla_state::access::{ENTRIES_MAX, EntityType, Quota, is_plain_name};
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum;
-use ottla_command::exit::Exit;
+use ottla_cli_common::exit::Exit;
 
 /// The checks, in the order in which they are printed. Scripts rely on their names, which
 /// `docs/guides/migrate-from-kafka.md` lists.

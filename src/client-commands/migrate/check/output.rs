@@ -1,8 +1,8 @@
 //! Formats the findings as text or JSON.
 
-use ottla_admin::impact::{abbreviated, counted};
+use ottla_admin_client::impact::{abbreviated, counted};
 use ottla_base::printable::shown;
-use ottla_command::exit::Exit;
+use ottla_cli_common::exit::Exit;
 use serde_json::{Value, json};
 
 use super::findings::{Findings, Severity};

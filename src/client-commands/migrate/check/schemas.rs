@@ -1,9 +1,9 @@
 //! Checks the schemas of another registry.
 
-use ottla_admin::impact::counted;
-use ottla_admin::registry::Registry;
-use ottla_command::connect::Failure;
-use ottla_command::host::units::in_units;
+use ottla_admin_client::impact::counted;
+use ottla_admin_client::registry::Registry;
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::host::units::in_units;
 use ottla_state::schemas::REGISTRY_BYTES_MAX;
 
 use super::findings::{Check, Findings};

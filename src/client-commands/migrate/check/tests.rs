@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use clap::ValueEnum;
-use ottla_command::exit::Exit;
+use ottla_cli_common::exit::Exit;
 use ottla_state::topic_config::Values;
 
 use super::findings::{Check, Findings, Severity};

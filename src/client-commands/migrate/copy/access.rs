@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::acls::describe_acls;
-use ottla_admin::quotas;
+use ottla_admin_client::acls::describe_acls;
+use ottla_admin_client::quotas;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
 use ottla_protocol::messages::create_acls::AclCreation;

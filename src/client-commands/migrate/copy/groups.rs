@@ -1,6 +1,6 @@
 //! Sets the source's group configs in the target.
 
-use ottla_admin::configs::SET;
+use ottla_admin_client::configs::SET;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum;
-use ottla_admin::impact::abbreviated;
+use ottla_admin_client::impact::abbreviated;
 use ottla_base::printable::shown;
 use ottla_client::ClientError;
 use ottla_protocol::error_code::ErrorCode;

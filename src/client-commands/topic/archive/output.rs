@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use flate2::write::GzEncoder;
-use ottla_command::connect::Failure;
+use ottla_cli_common::connect::Failure;
 
 const BUFFER_BYTES: usize = 256 << 10;
 

@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 
-use ottla_command::connect::Failure;
-use ottla_command::value;
-use ottla_input::decoded::{DecodingReader, strip_line_ending};
-use ottla_input::json;
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::value;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::record::Record;
+use ottla_record_input::decoded::{DecodingReader, strip_line_ending};
+use ottla_record_input::json;
 use serde::Deserialize;
 
 use super::lines::{Checksum, ExportHeader, LINE_MAX_BYTES, Line, MARK, VERSION};

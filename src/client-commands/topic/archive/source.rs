@@ -7,7 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use flate2::bufread::MultiGzDecoder;
-use ottla_command::connect::Failure;
+use ottla_cli_common::connect::Failure;
 
 use super::lines::ExportHeader;
 use super::reader::Reader;

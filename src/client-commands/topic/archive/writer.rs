@@ -1,6 +1,6 @@
 //! Writes an export: the header, the records with periodic checksums, and the end line.
 
-use ottla_command::connect::Failure;
+use ottla_cli_common::connect::Failure;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::record::Record;
 

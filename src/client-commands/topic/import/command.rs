@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use indicatif::HumanDuration;
-use ottla_admin::impact;
+use ottla_admin_client::impact;
+use ottla_cli_common::connect::{Failure, Format};
+use ottla_cli_common::host::units::now_ms;
+use ottla_cli_common::notice;
+use ottla_cli_common::output::{print_json, print_table};
 use ottla_client::Client;
 use ottla_client::sender::Sender;
-use ottla_command::connect::{Failure, Format};
-use ottla_command::host::units::now_ms;
-use ottla_command::notice;
-use ottla_command::output::{print_json, print_table};
 use serde_json::{Value, json};
 
 use super::args::Args;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_command::connect::Failure;
+use ottla_cli_common::connect::Failure;
 
 use super::fingerprint::{Fingerprint, Fingerprints};
 use crate::produce::record_bytes;

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin::group_offsets::{active_members, commit_with_metadata, committed};
+use ottla_admin_client::group_offsets::{active_members, commit_with_metadata, committed};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::notice;
+use ottla_cli_common::value::shown;
 use ottla_client::Client;
-use ottla_command::connect::Failure;
-use ottla_command::notice;
-use ottla_command::value::shown;
 
 use super::contents::{SelectedTopics, TopicContents};
 use crate::topic::retry::retry_step;

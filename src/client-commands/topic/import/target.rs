@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use ottla_admin::configs::config_change;
-use ottla_admin::impact::{self, ConfigScope, Impact};
+use ottla_admin_client::configs::config_change;
+use ottla_admin_client::impact::{self, ConfigScope, Impact};
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::notice;
 use ottla_client::{Client, ClientError, SOURCE_TOPIC, TOPIC_RESOURCE};
-use ottla_command::connect::Failure;
-use ottla_command::notice;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};

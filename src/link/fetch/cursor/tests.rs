@@ -1,6 +1,6 @@
 //! Scripted responses, whose writes are applied to a real partition state machine.
 
-use ottla_admin::links::MirrorState as State;
+use ottla_admin_client::links::MirrorState as State;
 use ottla_base::ids::{LogId, ProducerIdentity};
 use ottla_protocol::batch::{Attributes, HEADER_BYTES, assemble};
 use ottla_protocol::record::{BatchBuilder, NewRecord, Producer};

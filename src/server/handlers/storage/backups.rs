@@ -1,8 +1,8 @@
 //! The actions of OttlaStorage that describe, write, verify and erase backups.
 
-use ottla_archive::cluster_backup::{backup_times, read_backup};
-use ottla_archive::environment::{has_archive, is_uploaded};
-use ottla_archive::requests::{self, Request, Scope};
+use ottla_archiver::cluster_backup::{backup_times, read_backup};
+use ottla_archiver::environment::{has_archive, is_uploaded};
+use ottla_archiver::requests::{self, Request, Scope};
 use ottla_base::ids::PartitionId;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::admin::{BackupTopic, StorageResult, storage_action, storage_scope};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_archive::ArchiveError;
+use ottla_archiver::ArchiveError;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::OttlaStorageResponse;
 

@@ -1,0 +1,265 @@
+//! The requests that a redrive sends to partition leaders, and their retries.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use ottla_cli_common::connect::Failure;
+use ottla_client::aborted::AbortedBatchFilter;
+use ottla_client::{Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request};
+use ottla_protocol::batch::BatchHeader;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::fetch::PartitionData;
+use ottla_protocol::messages::metadata::MetadataResponseTopic;
+use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::messages::{InitProducerIdRequest, ProduceRequest};
+use ottla_protocol::record::{Record, read_records};
+use tokio::time::{Instant, sleep};
+
+const FETCH_BYTES: i32 = 512 << 10;
+const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
+
+/// Allows retries for twice the client's timeout, so that a request that times out is retried.
+pub(super) struct Retry(Instant);
+
+impl Retry {
+    pub(super) fn new(client: &Client) -> Self {
+        Self(Instant::now() + 2 * client.timeout())
+    }
+
+    /// Waits before the next attempt, or returns the error if there is none.
+    pub(super) async fn pause(&self, error: ClientError) -> Result<(), ClientError> {
+        // Metadata omits a broker that has just gone offline.
+        let is_transient = error.is_retriable() || matches!(error, ClientError::Missing { .. });
+        if !is_transient || Instant::now() >= self.0 {
+            return Err(error);
+        }
+        sleep(RETRY_PAUSE).await;
+        Ok(())
+    }
+}
+
+pub(super) async fn new_producer_id(client: &mut Client) -> Result<i64, ClientError> {
+    let request = InitProducerIdRequest {
+        producer_id: -1,
+        producer_epoch: -1,
+        transaction_timeout_ms: i32::MAX,
+        transactional_id: None,
+    };
+    let retry = Retry::new(client);
+    loop {
+        let result = client.call_any(&request).await.and_then(|it| {
+            let what = "requesting a producer ID, which needs Write on a topic";
+            ClientError::check(what, it.error_code, None).map(|()| it.producer_id)
+        });
+        match result {
+            Ok(id) => return Ok(id),
+            Err(error) => retry.pause(error).await?,
+        }
+    }
+}
+
+/// The result of one fetch.
+pub(super) struct Fetched {
+    pub(super) records: Vec<Record>,
+    pub(super) next_offset: i64,
+    pub(super) high_watermark: i64,
+}
+
+/// A topic whose ID stays the same. Some of its partitions may be offline.
+#[derive(Debug)]
+pub(super) struct Topic {
+    pub(super) name: String,
+    pub(super) metadata: MetadataResponseTopic,
+}
+
+impl Topic {
+    pub(super) async fn find(client: &mut Client, name: &str) -> Result<Self, ClientError> {
+        let mut response = client.metadata(Some(&[name]), false).await?;
+        let metadata = match response.topics.pop() {
+            Some(topic) if !topic.error_code.is_error() => topic,
+            _ => client.topic(name, false).await?,
+        };
+        let name = name.to_owned();
+        Ok(Self { name, metadata })
+    }
+
+    pub(super) fn id(&self) -> String {
+        self.metadata.topic_id.to_string()
+    }
+
+    pub(super) fn partition_count(&self) -> i32 {
+        i32::try_from(self.metadata.partitions.len()).unwrap_or(i32::MAX)
+    }
+
+    fn leader(&self, index: i32) -> Result<i32, ClientError> {
+        let mut partitions = self.metadata.partitions.iter();
+        let found = partitions.find(|it| it.partition_index == index && it.leader_id >= 0);
+        found
+            .map(|it| it.leader_id)
+            .ok_or_else(|| ClientError::NoLeader {
+                topic: self.name.clone(),
+                partition: index,
+            })
+    }
+
+    /// Waits and looks up the leaders again, or returns the error if it is final.
+    pub(super) async fn prepare_retry(
+        &mut self,
+        client: &mut Client,
+        retry: &Retry,
+        error: ClientError,
+    ) -> Result<(), Failure> {
+        retry.pause(error).await?;
+        // If the lookup fails, the next attempt reports why.
+        if let Ok(newer) = Self::find(client, &self.name).await {
+            if newer.metadata.topic_id != self.metadata.topic_id {
+                return Err(Failure::Rejected(format!(
+                    "topic {} was re-created during the redrive; redrive again",
+                    self.name
+                )));
+            }
+            *self = newer;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn offset(
+        &mut self,
+        client: &mut Client,
+        index: i32,
+        spec: OffsetSpec,
+    ) -> Result<i64, Failure> {
+        let retry = Retry::new(client);
+        loop {
+            let result = match self.leader(index) {
+                Ok(_) => client.list_offsets(&self.metadata, &[index], spec).await,
+                Err(error) => Err(error),
+            };
+            match result {
+                Ok(offsets) => return Ok(offsets[&index].offset),
+                Err(error) => self.prepare_retry(client, &retry, error).await?,
+            }
+        }
+    }
+
+    /// Returns the first committed records of a non-empty range, and the offset after them.
+    pub(super) async fn read_committed(
+        &mut self,
+        client: &mut Client,
+        index: i32,
+        range: Range<i64>,
+    ) -> Result<(Vec<Record>, i64), Failure> {
+        let mut fetched = self
+            .read(client, index, range.start, true, |_| true)
+            .await?;
+        if fetched.next_offset == range.start {
+            let problem = format!("no records at offset {}; try again", range.start);
+            return Err(self.invalid(index, &problem));
+        }
+        fetched.records.retain(|it| range.contains(&it.offset));
+        Ok((fetched.records, fetched.next_offset.min(range.end)))
+    }
+
+    /// Fetches once from `offset`, and decodes the batches that `is_wanted` selects.
+    pub(super) async fn read(
+        &mut self,
+        client: &mut Client,
+        index: i32,
+        offset: i64,
+        only_committed: bool,
+        is_wanted: impl Fn(&BatchHeader) -> bool,
+    ) -> Result<Fetched, Failure> {
+        let retry = Retry::new(client);
+        let data = loop {
+            match self.fetch(client, index, offset, only_committed).await {
+                Ok(data) => break data,
+                Err(error) => self.prepare_retry(client, &retry, error).await?,
+            }
+        };
+
+        let mut aborted = AbortedBatchFilter::new(data.aborted_transactions.unwrap_or_default());
+        let mut batches = Batches::new(data.records.unwrap_or_default().into_bytes(), offset);
+        let mut records = Vec::new();
+        for batch in &mut batches {
+            let (header, bytes) = batch.map_err(|error| self.invalid(index, &error))?;
+            if aborted.should_skip(&header) || !is_wanted(&header) {
+                continue;
+            }
+            let decoded = read_records(&bytes, DECOMPRESSED_BYTES_MAX);
+            for record in decoded.map_err(|error| self.invalid(index, &error))? {
+                records.push(record.map_err(|error| self.invalid(index, &error))?);
+            }
+        }
+        Ok(Fetched {
+            records,
+            next_offset: batches.next_offset(),
+            high_watermark: data.high_watermark,
+        })
+    }
+
+    async fn fetch(
+        &self,
+        client: &mut Client,
+        index: i32,
+        offset: i64,
+        only_committed: bool,
+    ) -> Result<PartitionData, ClientError> {
+        let offsets = [(index, offset)].into_iter();
+        let mut request = fetch_request(&self.metadata, offsets, FETCH_BYTES, FETCH_BYTES);
+        request.isolation_level = only_committed.into();
+        let response = client.call_broker(self.leader(index)?, &request).await?;
+
+        let what = format!("reading {} partition {index}", self.name);
+        ClientError::check(&what, response.error_code, None)?;
+        let mut partitions = response.responses.into_iter().flat_map(|it| it.partitions);
+        let data = partitions.next().unwrap_or_default();
+        ClientError::check(&what, data.error_code, None)?;
+        // A quota or a read from the object store can leave a response empty.
+        let is_empty = data
+            .records
+            .clone()
+            .is_none_or(|it| it.into_bytes().is_empty());
+        if is_empty && offset < data.high_watermark {
+            let message = format!("no records at offset {offset}; try again");
+            ClientError::check(&what, ErrorCode::OFFSET_NOT_AVAILABLE, Some(&message))?;
+        }
+        Ok(data)
+    }
+
+    /// Makes one attempt to append a batch.
+    pub(super) async fn produce(
+        &self,
+        client: &mut Client,
+        index: i32,
+        batch: Bytes,
+    ) -> Result<(), ClientError> {
+        let request = ProduceRequest {
+            acks: -1,
+            timeout_ms: client.timeout().as_millis().try_into().unwrap_or(i32::MAX),
+            topic_data: vec![TopicProduceData {
+                name: self.name.as_str().into(),
+                topic_id: self.metadata.topic_id,
+                partition_data: vec![PartitionProduceData {
+                    index,
+                    records: Some(batch.into()),
+                }],
+            }],
+            ..Default::default()
+        };
+        let response = client.call_broker(self.leader(index)?, &request).await?;
+        let what = format!("writing to {} partition {index}", self.name);
+        let topics = response.responses.iter();
+        topics
+            .flat_map(|it| &it.partition_responses)
+            .try_for_each(|it| {
+                ClientError::check(&what, it.error_code, it.error_message.as_deref())
+            })
+    }
+
+    fn invalid(&self, index: i32, problem: &impl ToString) -> Failure {
+        Failure::Data {
+            what: format!("reading {} partition {index}", self.name),
+            problem: problem.to_string(),
+        }
+    }
+}
