@@ -14,7 +14,7 @@ from harness.table import expect
 from rest import PATIENCE_SECONDS, Rest
 from testbed import Testbed
 
-FILE = ROOT / "src/gateway/openapi.json"
+FILE = ROOT / "src/services/gateway/openapi.json"
 CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
 
 

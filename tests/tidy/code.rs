@@ -1,11 +1,13 @@
 //! Views of a source file for the rules: code without comments and strings, non-test code, words
 //! and functions.
 
-use super::PURE;
+use super::{FOLDERS, PURE};
 
 /// One file of `src/`.
 pub struct Source {
     /// Relative to `src/`, with `/`.
+    pub file: String,
+    /// `file` without its folder, so that it starts with the crate.
     pub path: String,
     /// The unmodified file contents.
     pub text: String,
@@ -16,7 +18,9 @@ pub struct Source {
 }
 
 impl Source {
-    pub fn new(path: &str, text: &str) -> Self {
+    pub fn new(file: &str, text: &str) -> Self {
+        let in_folder = file.split_once('/').filter(|it| FOLDERS.contains(&it.0));
+        let path = in_folder.map_or(file, |it| it.1);
         let code = blank_non_code(text);
         let shipped = if is_test_file(path) {
             blank(&code, 0, code.len())
@@ -24,6 +28,7 @@ impl Source {
             blank_test_items(&code)
         };
         Self {
+            file: file.into(),
             path: path.into(),
             text: text.into(),
             code,
@@ -49,7 +54,7 @@ impl Source {
 
     pub fn at(&self, position: usize, what: &str) -> String {
         let line = self.text[..position].matches('\n').count() + 1;
-        format!("src/{}:{line}: {what}", self.path)
+        format!("src/{}:{line}: {what}", self.file)
     }
 }
 

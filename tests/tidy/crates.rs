@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use super::PURE;
+use super::{FOLDERS, PURE, names_in};
 
 /// The dependencies of each crate, without dev-dependencies, by the name of its directory.
 pub type Crates = BTreeMap<String, BTreeSet<String>>;
@@ -13,15 +13,24 @@ const GRAPH_PAGE: &str = "docs/internals/architecture.md";
 /// Optional dependencies of the root package, which `cargo test` must not build.
 const SLOW_TO_COMPILE: [&str; 3] = ["criterion", "kafka-protocol", "rdkafka"];
 
-pub fn read(root: &Path) -> Crates {
-    let manifest = |name: String| {
-        let text = fs::read_to_string(root.join("src").join(&name).join("Cargo.toml")).ok()?;
-        Some((name, keys(&text, "[dependencies]")))
+/// Returns the folder of each crate.
+fn folders(root: &Path) -> BTreeMap<String, &'static str> {
+    let crates_in = |folder| {
+        names_in(&root.join("src").join(folder))
+            .into_iter()
+            .filter(|it| !it.starts_with('.'))
+            .map(move |it| (it, folder))
     };
-    super::names_in(&root.join("src"))
-        .into_iter()
-        .filter_map(manifest)
-        .collect()
+    FOLDERS.into_iter().flat_map(crates_in).collect()
+}
+
+pub fn read(root: &Path) -> Crates {
+    let manifest = |(name, folder)| {
+        let text = fs::read_to_string(root.join(format!("src/{folder}/{name}/Cargo.toml")))
+            .expect("a folder contains only crates");
+        (name, keys(&text, "[dependencies]"))
+    };
+    folders(root).into_iter().map(manifest).collect()
 }
 
 /// Returns the first part of each key in a section of a manifest.
@@ -42,11 +51,13 @@ pub fn violations(root: &Path, crates: &Crates) -> Vec<String> {
     let mut found = forbidden_dependencies(crates);
     let workspace =
         fs::read_to_string(root.join("Cargo.toml")).expect("the workspace has a manifest");
-    for name in crates
-        .keys()
-        .filter(|name| !workspace.contains(&format!("    \"src/{name}\",")) && *name != "test-deps")
-    {
-        found.push(format!("Cargo.toml: add src/{name} to default-members"));
+    let folders = folders(root);
+    for (name, folder) in folders.iter().filter(|it| it.0 != "test-deps") {
+        if !workspace.contains(&format!("    \"src/{folder}/{name}\",")) {
+            found.push(format!(
+                "Cargo.toml: add src/{folder}/{name} to default-members"
+            ));
+        }
     }
     for library in keys(&workspace, "[workspace.dependencies]") {
         if !library.starts_with("ottla-")
@@ -54,7 +65,7 @@ pub fn violations(root: &Path, crates: &Crates) -> Vec<String> {
             && !SLOW_TO_COMPILE.contains(&library.as_str())
             && !crates["test-deps"].contains(&library)
         {
-            found.push(format!("src/test-deps/Cargo.toml: add {library}"));
+            found.push(format!("src/tools/test-deps/Cargo.toml: add {library}"));
         }
     }
     found.extend(inherited_overrides(&workspace));
@@ -98,9 +109,7 @@ fn forbidden_dependencies(crates: &Crates) -> Vec<String> {
             if (is_pure(name) && is_impure)
                 || (name != "raft" && dependency.starts_with("openraft"))
             {
-                found.push(format!(
-                    "src/{name}/Cargo.toml: must not depend on {dependency}"
-                ));
+                found.push(format!("ottla-{name} must not depend on {dependency}"));
             }
         }
     }

@@ -26,6 +26,16 @@ const LONG_FILES: &[(&str, usize)] = &[];
 /// Functions longer than [`FUNCTION_LINES_MAX`]: file, name, exact length.
 const LONG_FUNCTIONS: &[(&str, &str, usize)] = &[];
 
+/// The folders of `src/`. A crate may depend on its own folder and on earlier ones.
+const FOLDERS: [&str; 7] = [
+    "foundation",
+    "storage",
+    "replication",
+    "kafka",
+    "clients",
+    "services",
+    "tools",
+];
 /// Crates without a runtime, a clock, randomness or threads.
 const PURE: &[&str] = &["protocol", "log", "schema", "state"];
 /// Words that a pure crate must not use, and what to do instead. `crates.rs` checks its
@@ -160,7 +170,7 @@ fn the_repository_passes_all_tidy_checks() {
         found.extend(test_names(source));
         found.extend(used::dead_paths(
             root,
-            &format!("src/{}", source.path),
+            &format!("src/{}", source.file),
             &comments(&source.text),
         ));
     }
@@ -426,7 +436,8 @@ fn unguarded_output(source: &Source) -> Vec<String> {
             "stream::print_table",
         ]);
     }
-    let advice = "use `notice!`, `print_text` or `print_product` of src/cli-common/output.rs";
+    let advice =
+        "use `notice!`, `print_text` or `print_product` of src/clients/cli-common/output.rs";
     let found = banned.iter().flat_map(|word| words(&source.shipped, word));
     found.map(|position| source.at(position, advice)).collect()
 }
@@ -619,7 +630,7 @@ fn dead_files(sources: &[Source]) -> Vec<String> {
         }) {
             found.push(format!(
                 "src/{}: no `{declaration}` names this file",
-                source.path
+                source.file
             ));
         }
     }
@@ -745,17 +756,17 @@ fn ratchet(
     let mut found = Vec::new();
     for (what, lines) in &present {
         match listed.get(what) {
-            None if *lines > limit => found.push(format!(
-                "src/{what}: {lines} lines, at most {limit}: split it"
-            )),
-            Some(before) if lines > before => found.push(format!(
-                "src/{what}: {lines} lines, has grown from {before}"
-            )),
+            None if *lines > limit => {
+                found.push(format!("{what}: {lines} lines, at most {limit}: split it"))
+            }
+            Some(before) if lines > before => {
+                found.push(format!("{what}: {lines} lines, has grown from {before}"))
+            }
             Some(_) if *lines <= limit => {
-                found.push(format!("src/{what}: needs no entry in {list} any more"))
+                found.push(format!("{what}: needs no entry in {list} any more"))
             }
             Some(before) if lines < before => {
-                found.push(format!("src/{what}: has shrunk: write {lines} into {list}"))
+                found.push(format!("{what}: has shrunk: write {lines} into {list}"))
             }
             _ => {}
         }

@@ -52,7 +52,7 @@ pub fn unread_keys(sources: &[Source]) -> Vec<String> {
         .iter()
         .find(|source| source.path == "config/keys.rs")
     else {
-        return vec!["src/config/keys.rs: there is no table of keys".to_owned()];
+        return vec!["src/foundation/config/keys.rs: there is no table of keys".to_owned()];
     };
     let readers = shipped_outside(sources, SHOWN_PLACES);
     let mut found = Vec::new();
@@ -102,7 +102,7 @@ fn a_config_key_that_no_code_reads_is_reported() {
 /// Each public field and method of `Metrics` is used somewhere as `metrics.name`.
 pub fn unused_metrics(sources: &[Source]) -> Vec<String> {
     let Some(metrics) = sources.iter().find(|source| source.path == METRICS) else {
-        return vec![format!("src/{METRICS}: there are no metrics")];
+        return vec![format!("src/foundation/{METRICS}: there are no metrics")];
     };
     let users = shipped_outside(sources, &[METRICS]);
     let mut found = Vec::new();
@@ -155,11 +155,12 @@ fn an_unused_metric_is_reported() {
     );
 }
 
-/// Checks that each path in a document exists relative to the repository root, `src/` or the
-/// document's directory. Text in backticks counts as a path if it starts with an entry of the root
-/// or of `src/`.
+/// Checks that each path in a document exists relative to the repository root, `src/`, one of its
+/// folders or the document. Text in backticks counts as a path if it starts with an entry of these.
 pub fn dead_paths(root: &Path, name: &str, text: &str) -> Vec<String> {
-    let heads: BTreeSet<String> = [root.to_owned(), root.join("src")]
+    let mut bases = vec![root.to_owned(), root.join("src")];
+    bases.extend(super::FOLDERS.map(|it| root.join("src").join(it)));
+    let heads: BTreeSet<String> = bases
         .iter()
         .flat_map(|place| super::names_in(place))
         .collect();
@@ -188,13 +189,11 @@ pub fn dead_paths(root: &Path, name: &str, text: &str) -> Vec<String> {
                 .chars()
                 .all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
             let bare = path.trim_end_matches('/');
-            let places = [
-                home.join(bare),
-                root.join(bare),
-                root.join("src").join(bare),
-                root.join(format!("src/{bare}.rs")),
-            ];
-            if is_plain && !places.iter().any(|place| place.exists()) {
+            let mut places = bases
+                .iter()
+                .flat_map(|it| [it.join(bare), it.join(format!("{bare}.rs"))])
+                .chain([home.join(bare)]);
+            if is_plain && !places.any(|place| place.exists()) {
                 found.push(format!("{name}:{number}: there is no {path}"));
             }
         }

@@ -212,7 +212,7 @@ mod tests {
             .map(|(apis, checked)| format!("| {} | {checked} |\n", apis.join(", ")))
             .collect();
         assert!(
-            include_str!("../../docs/guides/security.md").contains(&table),
+            include_str!("../../../docs/guides/security.md").contains(&table),
             "docs/guides/security.md must contain:\n{table}"
         );
     }

@@ -243,8 +243,12 @@ mod tests {
 
     #[test]
     fn every_crate_that_logs_is_a_logger() {
-        let sources = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        for entry in sources.read_dir().unwrap().map(Result::unwrap) {
+        let sources = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let folders = sources
+            .read_dir()
+            .unwrap()
+            .filter_map(|it| it.unwrap().path().read_dir().ok());
+        for entry in folders.flatten().map(Result::unwrap) {
             let manifest = std::fs::read_to_string(entry.path().join("Cargo.toml"));
             let name = format!("ottla_{}", entry.file_name().display()).replace('-', "_");
             if manifest.is_ok_and(|it| it.contains("\ntracing.")) && name != "ottla_test_deps" {

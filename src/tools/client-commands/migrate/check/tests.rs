@@ -185,7 +185,7 @@ fn every_equivalent_is_a_key_of_the_sample_configuration() {
 
 #[test]
 fn the_guide_lists_every_check() {
-    let guide = include_str!("../../../../docs/guides/migrate-from-kafka.md");
+    let guide = include_str!("../../../../../docs/guides/migrate-from-kafka.md");
     for check in Check::value_variants() {
         assert!(guide.contains(&format!("`{}`", check.name())), "{check:?}");
     }

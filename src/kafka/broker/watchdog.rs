@@ -213,7 +213,9 @@ mod tests {
             },
             || false
         ));
-        assert!(sync::threads::report().contains("waits for the lock at src/broker/watchdog.rs"));
+        assert!(
+            sync::threads::report().contains("waits for the lock at src/kafka/broker/watchdog.rs")
+        );
         drop(held);
         let handle = runtime.handle().clone();
         runtime.shutdown_background();

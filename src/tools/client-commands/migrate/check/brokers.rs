@@ -11,7 +11,7 @@ use crate::migrate::inventory::BrokerConfigs;
 
 /// Every key with its default value.
 static DEFAULTS: LazyLock<Vec<ConfigEntry>> =
-    LazyLock::new(|| ottla_config::entries(include_str!("../../../../config/ottla.toml"), &[]));
+    LazyLock::new(|| ottla_config::entries(include_str!("../../../../../config/ottla.toml"), &[]));
 
 /// Kafka's broker configs, each with the equivalent key of Ottla's configuration file. The name of
 /// a key has its unit.

@@ -539,8 +539,9 @@ fn a_sync_failure_is_reported_to_both_threads_that_sync_the_same_file() {
                 .spawn_scoped(scope, || file.sync())
                 .unwrap();
             let waits = || {
-                threads::report()
-                    .contains("thread beside waits for the lock at src/log/disk/mmap/open_files.rs")
+                threads::report().contains(
+                    "thread beside waits for the lock at src/storage/log/disk/mmap/open_files.rs",
+                )
             };
             while !beside.is_finished() && !waits() {
                 thread::yield_now();

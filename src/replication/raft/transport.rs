@@ -76,7 +76,7 @@ pub mod wire;
     clippy::unwrap_used
 )]
 pub mod proto {
-    include!("../../proto/ottla.broker.v1.rs");
+    include!("../../../proto/ottla.broker.v1.rs");
 }
 
 pub use groups::{Groups, ReplicaHandle, ReplicaState, VoteKind, VotePolicy};

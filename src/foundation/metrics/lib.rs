@@ -824,7 +824,7 @@ mod tests {
 
     #[test]
     fn every_metric_is_documented_in_the_metrics_reference() {
-        let document = include_str!("../../docs/reference/metrics.md");
+        let document = include_str!("../../../docs/reference/metrics.md");
         let metrics = metrics();
         metrics
             .links

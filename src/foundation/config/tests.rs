@@ -34,7 +34,7 @@ fn an_empty_configuration_yields_the_defaults() {
 
 #[test]
 fn the_shipped_file_holds_every_key_with_its_default() {
-    let text = include_str!("../../config/ottla.toml");
+    let text = include_str!("../../../config/ottla.toml");
     assert_eq!(load(text), Ok(Config::default()));
     let table: toml::Table = text.parse().expect("the shipped file is TOML");
     for key in KEYS {
@@ -530,9 +530,9 @@ fn a_broker_with_seeds_requires_an_explicit_broker_id() {
 #[test]
 fn the_shipped_cluster_config_files_are_consistent() {
     let files = [
-        include_str!("../../config/cluster/broker-1.toml"),
-        include_str!("../../config/cluster/broker-2.toml"),
-        include_str!("../../config/cluster/broker-3.toml"),
+        include_str!("../../../config/cluster/broker-1.toml"),
+        include_str!("../../../config/cluster/broker-2.toml"),
+        include_str!("../../../config/cluster/broker-3.toml"),
     ];
     let brokers = files.map(|file| load(file).expect("the shipped file is valid"));
     assert_eq!(

@@ -184,12 +184,14 @@ mod tests {
             waiting.spawn_scoped(scope, second).expect("a thread");
             told.recv().expect("the second thread has started");
             while !report().lines().any(|line| {
-                line.contains("thread the-second waits for the lock at src/base/sync/threads.rs")
+                line.contains(
+                    "thread the-second waits for the lock at src/foundation/base/sync/threads.rs",
+                )
             }) {
                 std::thread::yield_now();
             }
             assert!(
-                report().contains("holds the lock taken at src/base/sync/threads.rs"),
+                report().contains("holds the lock taken at src/foundation/base/sync/threads.rs"),
                 "{}",
                 report()
             );

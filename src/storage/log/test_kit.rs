@@ -238,12 +238,12 @@ pub(super) fn assert_golden(name: &str, bytes: &[u8]) {
     }
     writeln!(text, "{:06x}", bytes.len()).expect("writing to a String cannot fail");
     let path = format!(
-        "{}/../../tests/golden/log/{name}.hex",
+        "{}/../../../tests/golden/log/{name}.hex",
         env!("CARGO_MANIFEST_DIR")
     );
     if std::env::var_os("OTTLA_WRITE_GOLDEN").is_some() {
         std::fs::create_dir_all(format!(
-            "{}/../../tests/golden/log",
+            "{}/../../../tests/golden/log",
             env!("CARGO_MANIFEST_DIR")
         ))
         .expect("writable");

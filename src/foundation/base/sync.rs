@@ -475,7 +475,7 @@ mod tests {
             let fault = held::order_violation((at, "Other", here), &above)
                 .expect("the lock is acquired out of order");
             assert!(
-                fault.starts_with("lock-order: Other is taken at src/base/sync.rs:")
+                fault.starts_with("lock-order: Other is taken at src/foundation/base/sync.rs:")
                     && fault.contains("Above"),
                 "{fault}"
             );
