@@ -9,7 +9,7 @@ use super::{FOLDERS, PURE, names_in};
 /// The dependencies of each crate, without dev-dependencies, by the name of its directory.
 pub type Crates = BTreeMap<String, BTreeSet<String>>;
 
-const GRAPH_PAGE: &str = "docs/internals/architecture.md";
+const PAGE: &str = "docs/internals/architecture.md";
 /// Optional dependencies of the root package, which `cargo test` must not build.
 const SLOW_TO_COMPILE: [&str; 3] = ["criterion", "kafka-protocol", "rdkafka"];
 
@@ -59,6 +59,11 @@ pub fn violations(root: &Path, crates: &Crates) -> Vec<String> {
             ));
         }
     }
+    let page = fs::read_to_string(root.join(PAGE)).expect("the page is readable");
+    let unlisted = crates
+        .keys()
+        .filter(|it| !page.contains(&format!("| `{it}` |")));
+    found.extend(unlisted.map(|it| format!("{PAGE}: add a row for the crate {it}")));
     for library in keys(&workspace, "[workspace.dependencies]") {
         if !library.starts_with("ottla-")
             && !library.starts_with("tikv-")
@@ -69,10 +74,7 @@ pub fn violations(root: &Path, crates: &Crates) -> Vec<String> {
         }
     }
     found.extend(inherited_overrides(&workspace));
-    let graph = graph(crates);
-    if !fs::read_to_string(root.join(GRAPH_PAGE)).is_ok_and(|page| page.contains(&graph)) {
-        found.push(format!("{GRAPH_PAGE} must contain this graph:\n{graph}"));
-    }
+    found.extend(upward_dependencies(crates, &folders));
     found
 }
 
@@ -143,28 +145,42 @@ fn forbidden_dependencies_of_pure_crates_and_openraft_outside_raft_are_reported(
     );
 }
 
-fn own_dependencies<'a>(crates: &'a Crates, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    crates[name]
-        .iter()
-        .filter_map(|dependency| dependency.strip_prefix("ottla-"))
-}
-
-fn depends_on(crates: &Crates, from: &str, to: &str) -> bool {
-    own_dependencies(crates, from).any(|next| next == to || depends_on(crates, next, to))
-}
-
-/// Returns the Mermaid edges between the crates, without those that a longer path implies.
-fn graph(crates: &Crates) -> String {
-    let mut lines = String::new();
-    for name in crates.keys().filter(|name| *name != "test-deps") {
-        let is_implied =
-            |to: &&str| own_dependencies(crates, name).any(|via| depends_on(crates, via, to));
-        let direct: Vec<_> = own_dependencies(crates, name)
-            .filter(|to| !is_implied(to))
-            .collect();
-        if !direct.is_empty() {
-            lines += &format!("  {name} --> {}\n", direct.join(" & "));
+fn upward_dependencies(crates: &Crates, folders: &BTreeMap<String, &str>) -> Vec<String> {
+    let layer = |name: &str| FOLDERS.iter().position(|it| Some(it) == folders.get(name));
+    let mut found = Vec::new();
+    for (name, dependencies) in crates {
+        for dependency in dependencies
+            .iter()
+            .filter_map(|it| it.strip_prefix("ottla-"))
+        {
+            if layer(dependency).is_none() || layer(dependency) > layer(name) {
+                found.push(format!("ottla-{name} depends on ottla-{dependency}, which is not in its folder or an earlier one"));
+            }
         }
     }
-    lines
+    found
+}
+
+#[test]
+fn a_dependency_on_a_later_folder_is_reported() {
+    let folders = [
+        ("log".to_owned(), "storage"),
+        ("raft".to_owned(), "replication"),
+    ]
+    .into();
+    let count = |name: &str, dependency: &str| {
+        upward_dependencies(
+            &[(name.to_owned(), [dependency.to_owned()].into())].into(),
+            &folders,
+        )
+        .len()
+    };
+    assert_eq!(
+        [
+            count("raft", "ottla-log"),
+            count("log", "ottla-raft"),
+            count("log", "ottla-stray")
+        ],
+        [0, 1, 1]
+    );
 }
