@@ -1,4 +1,4 @@
-//! Copies each of a share group's dead letters back exactly once (decision 37).
+//! Copies each of a share group's dead letters back exactly once (decision 28).
 //!
 //! A run commits a description of each batch before it produces the batch. The next run repeats an
 //! unfinished batch with the same producer ID and sequence, so the broker appends it once.

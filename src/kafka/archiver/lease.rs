@@ -1,4 +1,4 @@
-//! Ensures that at most one copy of a cluster keeps writing to its prefix (decision 31).
+//! Ensures that at most one copy of a cluster keeps writing to its prefix (decision 30).
 
 use std::convert::Infallible;
 use std::sync::Weak;

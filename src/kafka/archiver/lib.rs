@@ -1,5 +1,5 @@
 //! Maintains the objects of this broker's partitions and of its cluster in the object store, and
-//! restores from them (decisions 30 and 31).
+//! restores from them (decision 30).
 //!
 //! [`Archiver`] schedules one job at a time for each partition that this broker leads. `plan` is
 //! pure and selects the job's next task.

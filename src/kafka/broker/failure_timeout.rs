@@ -1,5 +1,5 @@
 //! Keeps the `failure-timeout` file, which tells the next process for how long this one may have
-//! promised not to vote (decision 32).
+//! promised not to vote (decision 13).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Prepares a partition for a planned change of its leader, so that workers keep their records
-//! (decision 36).
+//! (decision 28).
 
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -1,5 +1,5 @@
 //! Gives a record's last delivery to a member that holds nothing else on any broker, so that only
-//! the record's own failure makes it a dead letter (decision 36).
+//! the record's own failure makes it a dead letter (decision 28).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Derives and verifies the secrets of delegation tokens (KIP-48, decision 41).
+//! Derives and verifies the secrets of delegation tokens (KIP-48, decision 21).
 
 use std::sync::Arc;
 

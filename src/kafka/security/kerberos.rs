@@ -1,5 +1,5 @@
 //! The acceptor's side of Kerberos V5 (RFC 4120) as a GSS-API mechanism (RFC 4121) for SASL
-//! (RFC 4752). It needs only a keytab, and never contacts the KDC (decision 41).
+//! (RFC 4752). It needs only a keytab, and never contacts the KDC (decision 21).
 
 mod der;
 mod exchange;

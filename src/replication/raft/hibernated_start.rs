@@ -6,7 +6,7 @@
 //! A group's only voter also elects itself, by storing a committed vote for the next term. Its
 //! whole log is committed, because it is durable on a majority and no other replica can be elected.
 //! The term has no entry until the first core appends its blank entry. Restoring that leader is
-//! safe (decision 3), because no earlier process has used the term.
+//! safe (decision 1), because no earlier process has used the term.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -14,9 +14,9 @@
 //! - A vote against a reachable leader is refused even without a promise. Otherwise, two brokers
 //!   that cannot reach each other would depose each other indefinitely.
 //! - The claims of a leader with a stalled disk or a poor link are refused, if a healthy majority
-//!   can replace it (decision 32).
+//!   can replace it (decision 13).
 //!
-//! Decision 13 explains the timing, and decision 27 explains which brokers exchange heartbeats in a
+//! Decision 13 explains the timing, and decision 19 explains which brokers exchange heartbeats in a
 //! large cluster.
 
 mod change_log;

@@ -1,5 +1,5 @@
 //! A *shard* is an executor that runs all tasks of many Raft groups inside one tokio task
-//! (decision 26).
+//! (decision 18).
 //!
 //! A record passes through about ten tasks. Within a shard, waking the next one is a push onto a
 //! queue and never wakes a thread. The shard polls its tasks in [rounds](ottla_flush::round).

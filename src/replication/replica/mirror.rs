@@ -52,7 +52,7 @@ impl Replica {
         term > 0 && self.term() == Some(Term(term))
     }
 
-    /// Returns what is left of retention's decision after a failover (decision 44).
+    /// Returns what is left of retention's decision after a failover (decision 43).
     #[must_use]
     pub fn hold_for_failover(&self, due: NewLogStart, now: Timestamp) -> Option<NewLogStart> {
         let config = self.config();

@@ -1,4 +1,4 @@
-//! Limits the rate of consumers' reads from disk while they delay syncs (decision 34).
+//! Limits the rate of consumers' reads from disk while they delay syncs (decision 18).
 
 use tokio::time::Duration;
 

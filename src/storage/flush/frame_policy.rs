@@ -1,5 +1,5 @@
 //! Decides whether a round of flushes shares a WAL frame, and when the next frame starts (decision
-//! 34).
+//! 18).
 
 use ottla_log::SMALL_FLUSH_BYTES;
 use tokio::time::Duration;

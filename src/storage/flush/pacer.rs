@@ -1,4 +1,4 @@
-//! Spreads a disk's background work over the time until its deadline (decision 34).
+//! Spreads a disk's background work over the time until its deadline (decision 18).
 //!
 //! The pacer has no timer of its own. It looks for due work after each flush and each step, and on
 //! a tick every second. A job is submitted only when it is due, so none waits on a disk thread.

@@ -1,4 +1,4 @@
-//! Describes background work to the disk's pacer (decision 34).
+//! Describes background work to the disk's pacer (decision 18).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! The controller's state about clients: delegation tokens and client metrics subscriptions
-//! (decision 41). Requires cluster version 15.
+//! (decision 21). Requires cluster version 15.
 
 mod subscriptions;
 mod tokens;

@@ -1,4 +1,4 @@
-//! The replicated state of a mirrored partition (decisions 43 and 44). Requires cluster version 16.
+//! The replicated state of a mirrored partition (decision 43). Requires cluster version 16.
 
 use ottla_base::ids::{Offset, ProducerId, Term};
 use ottla_protocol::batch::BatchHeader;

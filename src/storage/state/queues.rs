@@ -2,7 +2,7 @@
 //!
 //! Each group has a start offset, below which every record is finished, and the states of some
 //! records above it. A record without a state is available and has not been delivered. Locks are
-//! replicated only before a planned change of the leader (decision 36).
+//! replicated only before a planned change of the leader (decision 28).
 
 mod command;
 mod outcome;

@@ -1,4 +1,4 @@
-//! Scripted runs for the guarantees of decision 36, and their planted bugs. Each job's value decides
+//! Scripted runs for the guarantees of decision 28, and their planted bugs. Each job's value decides
 //! what workers do with it, so the checks are exact.
 //!
 //! `scripts` has the runs, and `scenario` their common steps. `jobs` defines the records, `workers`

@@ -278,7 +278,7 @@ fn describe(call: &Call, view: TopicView) -> MetadataResponseTopic {
     handle_leaderless(call, describe_some(call, view, |_| true), true)
 }
 
-/// Speeds up the elections that the client may be waiting for (decision 27). If a topic has few
+/// Speeds up the elections that the client may be waiting for (decision 19). If a topic has few
 /// leaderless partitions and `is_named` in the request, all of them go first. If it has many, each
 /// gets a provisional leader with an unknown epoch, and the first request there starts its election.
 fn handle_leaderless(

@@ -1,4 +1,4 @@
-//! Decides which brokers run but cannot lead, and in which groups others replace them (decision 32).
+//! Decides which brokers run but cannot lead, and in which groups others replace them (decision 13).
 
 use std::time::Duration;
 

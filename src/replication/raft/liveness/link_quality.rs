@@ -1,4 +1,4 @@
-//! Judges the link to one peer by this broker's heartbeats and probes (decision 32).
+//! Judges the link to one peer by this broker's heartbeats and probes (decision 13).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! A framed append stream: a connection to the inter-broker port that carries only AppendEntries
-//! requests and responses, without HTTP/2 (decision 26).
+//! requests and responses, without HTTP/2 (decision 18).
 //!
 //! The leader sends [`PREFACE`] and a frame with its cluster id. The follower responds with a frame
 //! that has its broker id, followed by the reason if it rejects the stream. The leader sends

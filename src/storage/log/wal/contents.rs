@@ -1,4 +1,4 @@
-//! What the WAL's files contain, and when they must be switched, recycled and zeroed (decision 34).
+//! What the WAL's files contain, and when they must be switched, recycled and zeroed (decision 18).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

@@ -1,5 +1,5 @@
 //! The record of an archive's objects outside its manifest, and of when they may be deleted
-//! (decision 31). Requires cluster version 11.
+//! (decision 30). Requires cluster version 11.
 
 use prost::{Message, Oneof};
 

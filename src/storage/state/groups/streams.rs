@@ -1,5 +1,5 @@
 //! A group that uses the streams protocol (KIP-1071), in which the coordinator assigns the tasks of
-//! a Kafka Streams application to its stream threads (decision 40).
+//! a Kafka Streams application to its stream threads (decision 9).
 //!
 //! The group's `topology` and the cluster's topics determine its `layout`: the number of tasks and
 //! the internal topics. The group epoch increases whenever the members or the layout change, or a

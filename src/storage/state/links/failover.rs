@@ -1,4 +1,4 @@
-//! The stored form of failovers and reversals (decision 44).
+//! The stored form of failovers and reversals (decision 43).
 
 use std::collections::BTreeMap;
 

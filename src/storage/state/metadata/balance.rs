@@ -1,4 +1,4 @@
-//! Automatic reassignments, which pursue the [`Goal`]s in order (decision 33).
+//! Automatic reassignments, which pursue the [`Goal`]s in order (decision 12).
 //!
 //! Only a few reassignments run at a time, because each copies a replica and may leave its
 //! partition briefly leaderless. A goal that is met reads no partitions.

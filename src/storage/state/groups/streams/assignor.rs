@@ -1,5 +1,5 @@
 //! The sticky task assignor: a pure function that places tasks on processes, and then on their
-//! members. Decision 40 lists its steps.
+//! members. Decision 9 lists its steps.
 
 mod loads;
 

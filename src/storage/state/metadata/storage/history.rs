@@ -1,4 +1,4 @@
-//! What the controller records about its own use of the prefix (decision 31). Requires cluster
+//! What the controller records about its own use of the prefix (decision 30). Requires cluster
 //! version 11. Field numbers must never be reused.
 
 use std::collections::{BTreeMap, BTreeSet};

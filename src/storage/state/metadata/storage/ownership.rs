@@ -1,4 +1,4 @@
-//! What distinguishes this cluster from a copy of its data directories (decision 31).
+//! What distinguishes this cluster from a copy of its data directories (decision 30).
 
 use std::collections::{BTreeMap, BTreeSet};
 
