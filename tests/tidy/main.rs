@@ -707,10 +707,11 @@ fn read_sources(src: &Path) -> Vec<Source> {
     files.iter().map(read).collect()
 }
 
-/// Returns the paths of the README and the files in `docs/`, relative to the repository root.
+/// Returns the README and the pages in `docs/` and `.github/`, relative to the repository root.
 fn documents(root: &Path) -> Vec<String> {
     let mut files = vec![root.join("README.md")];
     walk(&root.join("docs"), "md", &mut files);
+    walk(&root.join(".github"), "md", &mut files);
     let name = |file: &PathBuf| {
         file.strip_prefix(root)
             .expect("walked from the top")
