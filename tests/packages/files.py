@@ -25,8 +25,8 @@ sys.exit(JsonStrictValidator(SchemaVersion.V1_6).validate_str(sys.stdin.read()))
 SOURCE_OF_A_CRATE = re.compile(rb"/registry/src/[\w.-]+/([\w.+-]+)/src/")
 """As the binary names it where that crate may panic."""
 EMBEDDED = re.compile(r'include(?:_str|_bytes)?!\(\s*(concat!\(env!\("CARGO_MANIFEST_DIR"\),\s*)?"([^"]+)"')
-SOURCE_FILES = (".commit", "Cargo.lock", "Cargo.toml", "LICENSE", "README.md")
-SOURCE_DIRECTORIES = ("benches", "config", "docs", "proto", "src", "tests")
+SOURCE_FILES = (".commit", ".gitignore", "Cargo.lock", "Cargo.toml", "LICENSE", "README.md")
+SOURCE_DIRECTORIES = (".ci", ".github", "benches", "config", "docs", "proto", "src", "tests")
 
 
 def unpack(archive: Path, home: Path) -> Path:
