@@ -1,4 +1,5 @@
 //! Converts the rows, JSON values and keys of one input, and collects the warnings.
+//! `schema/text/cells` gives a CSV cell its type.
 
 use bytes::Bytes;
 use ottla_admin_client::serdes::{Encoder, Part};

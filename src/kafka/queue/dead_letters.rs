@@ -1,5 +1,6 @@
 //! Copies failed records to their group's dead-letter topic (KIP-1191). A record is finished only
 //! after its dead letter is committed, so a failure in between writes the letter twice.
+//! `queue/delivery/settling` decides which records fail.
 
 use std::ops::Range;
 

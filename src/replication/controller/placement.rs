@@ -1,4 +1,4 @@
-//! Tells replica placement which brokers to avoid.
+//! Tells replica placement (`state/metadata/copysets`) which brokers to avoid.
 
 use std::collections::BTreeSet;
 

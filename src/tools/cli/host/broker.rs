@@ -12,8 +12,7 @@ use super::process::Process;
 use super::user::User;
 use crate::config::{LoadError, environment, load, paths};
 
-/// The default configuration paths: the one that the package installs, and the one that
-/// `docs/guides/operations.md` uses.
+/// The default configuration paths. The package installs the first.
 const DEFAULT_CONFIG_FILES: [&str; 2] = ["/etc/ottla/ottla.toml", "/etc/ottla.toml"];
 
 /// The arguments that select the local broker.
