@@ -187,7 +187,11 @@ pub(crate) async fn read_head(
             Some("no backup of that time is kept, so a later one is used".to_owned())
         }
         (None, Some((_, head))) => head.is_partial.then(|| {
- format!("it was itself restored from a backup, and only its offsets below {} had been uploaded again: restore its source", head.end()) }),
+            format!(
+                "it was itself restored from a backup, and only its offsets below {} had been uploaded again: restore its source",
+                head.end()
+            )
+        }),
         (None, None) => {
             let has_objects = |names: Vec<String>| {
                 names
