@@ -60,7 +60,9 @@ impl Replica {
             .retention_ms
             .filter(|it| *it >= 0)
             .unwrap_or(i64::MAX);
-        let is_urgent = config.retention_bytes == Some(0) || self.flusher.room.is_full();
+        let is_urgent = config.retention_bytes == Some(0)
+            || self.flusher.room.is_full()
+            || self.has_full_followers();
         let recent = (!is_urgent).then(|| now.0 - retention_ms.min(FAILOVER_GRACE_MS));
         let log_start = self.mirror_state().retained_from(due.log_start, recent);
         (log_start == due.log_start || log_start > self.watermarks().log_start)
