@@ -62,7 +62,8 @@ enum Command {
     /// Undo a promotion or a failover, if nothing has been written here since.
     ///
     /// Copies the group offsets back to the source, makes the topics mirrors again, and removes their
-    /// fences. The source profile's user must be allowed to read the topics, commit offsets and delete ACLs.
+    /// fences. The source profile's user must be allowed to read the topics and their configs, commit
+    /// offsets and delete ACLs.
     #[command(
         after_help = "Examples:\n  ottla link rollback old --all --source-profile admin.properties --apply"
     )]

@@ -423,11 +423,8 @@ pub(super) async fn roll_back(
         &links,
         &Patterns::new(&patterns).map_err(Error::invalid)?,
     )?;
-    if environment
-        .mirrors(&link.name, |it| !it.follows_source())
-        .len()
-        == topics.len()
-    {
+    let writable = environment.mirrors(&link.name, |it| !it.follows_source());
+    if !topics.is_empty() && writable.len() == topics.len() {
         let has_registry = probe(environment, &link.name).await?.has_registry;
         resume_schemas(environment, &mut link, has_registry, &mut outcome).await?;
     }

@@ -11,6 +11,7 @@ use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::counted;
 use ottla_admin_client::links::{Action, LinkStatus, MirrorState};
 use ottla_cli_common::connect::Failure;
+use ottla_cli_common::notice;
 pub(super) use rollback::RollbackOptions;
 
 use super::common::{Target, pattern, selection, warn};
@@ -97,7 +98,12 @@ pub(super) async fn run(args: &Args, rollback: Option<&RollbackOptions>) -> Resu
         .follow(&mut client, (noun, &outcome.topics), args.wait, is_compared)
         .await?;
     // The other cluster may have demoted its topics at the same time.
-    target.change(&mut client, action, true).await?;
+    if let Err(failure) = target.change(&mut client, action, true).await {
+        notice!(
+            "ottla: the topics are mirrors now; unless the error says otherwise, repeat this command to finish the {noun}"
+        );
+        return Err(failure);
+    }
     let (diverged, kept): (Vec<_>, _) = link
         .mirrors
         .into_iter()
