@@ -134,7 +134,7 @@ def enter_python(*more: str) -> None:
 @functools.cache
 def java_client(version: str) -> str:
     """The class path of the Java program and the version of the client it uses, compiled by Maven."""
-    project = TESTS / "clients" / "java"
+    project = TESTS / "compatibility/clients" / "java"
     build = CACHE / f"java-{version}-{digest(project)}"
     with locked("java"):
         if not (build / "classpath").exists():
@@ -159,7 +159,7 @@ def maven_project(project: Path) -> str:
 @functools.cache
 def connect() -> str:
     """The class path of Kafka Connect with its file connectors."""
-    project = TESTS / "clients" / "connect"
+    project = TESTS / "compatibility/clients" / "connect"
     build = CACHE / f"connect-{digest(project)}"
     with locked("connect"):
         if not (build / "classpath").exists():
@@ -173,7 +173,7 @@ def connect() -> str:
 @functools.cache
 def go_clients() -> Path:
     """The directory of the Go programs, `franz` and `sarama`."""
-    return go_programs(TESTS / "clients" / "go")
+    return go_programs(TESTS / "compatibility/clients" / "go")
 
 
 def go_programs(project: Path) -> Path:
@@ -191,7 +191,7 @@ def go_programs(project: Path) -> Path:
 @functools.cache
 def librdkafka_old() -> str:
     """The program with librdkafka as it was in 2022, built from source by cargo."""
-    project = TESTS / "clients" / "librdkafka_old"
+    project = TESTS / "compatibility/clients" / "librdkafka_old"
     build = CACHE / "librdkafka-old"
     with locked("librdkafka-old"):
         where = ["--manifest-path", str(project / "Cargo.toml"), "--target-dir", str(build)]
@@ -201,7 +201,7 @@ def librdkafka_old() -> str:
 
 @functools.cache
 def node_client(script: str) -> list[str]:
-    return node_program(TESTS / "clients" / "node", script)
+    return node_program(TESTS / "compatibility/clients" / "node", script)
 
 
 def node_program(project: Path, script: str) -> list[str]:

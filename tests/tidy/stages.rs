@@ -7,21 +7,33 @@ use super::names_in;
 
 const STAGES: &str = ".ci/stages.txt";
 const NOT_TESTS: &[&str] = &[
-    "tests/console/screenshots",
+    "tests/features/console/screenshots",
     "tests/golden/make",
     "tests/harness/install",
 ];
 /// Scripts that CI runs in parts, with the file and the Python constant that list the parts.
 const SCENARIO_LISTS: &[(&str, &str, &str)] = &[
-    ("tests/clients/run", "tests/clients/clients.py", "CLIENTS"),
-    ("tests/cluster/run", "tests/cluster/run", "SCENARIOS"),
+    (
+        "tests/compatibility/clients/run",
+        "tests/compatibility/clients/clients.py",
+        "CLIENTS",
+    ),
+    (
+        "tests/faults/cluster/run",
+        "tests/faults/cluster/run",
+        "SCENARIOS",
+    ),
     ("tests/packages/run", "tests/packages/run", "TESTS"),
     (
         "tests/packages/run",
         "tests/packages/run",
         "ONLY_WHEN_NAMED",
     ),
-    ("tests/root/run", "tests/root/run", "ONLY_WHEN_NAMED"),
+    (
+        "tests/faults/disks/run",
+        "tests/faults/disks/run",
+        "ONLY_WHEN_NAMED",
+    ),
     ("tests/simulation/run", "tests/simulation/run", "PARTS"),
 ];
 
@@ -29,18 +41,19 @@ pub fn violations(root: &Path) -> Vec<String> {
     let read = |path: &str| fs::read_to_string(root.join(path)).unwrap_or_default();
     let stages = read(STAGES);
     let mut found = Vec::new();
-    for suite in names_in(&root.join("tests")) {
-        let directory = root.join("tests").join(&suite);
-        if !directory.is_dir() {
-            continue;
-        }
-        for name in names_in(&directory) {
-            let script = format!("tests/{suite}/{name}");
-            if read(&script).starts_with("#!/") && !NOT_TESTS.contains(&script.as_str()) {
-                let lists = SCENARIO_LISTS.iter().filter(|list| list.0 == script);
-                let scenarios = lists.flat_map(|(_, file, list)| entries(&read(file), list));
-                found.extend(unlisted(&stages, &script, &scenarios.collect::<Vec<_>>()));
-            }
+    let children = |path: String| {
+        let directory = root.join(&path);
+        let names = directory.is_dir().then(|| names_in(&directory));
+        let names = names.into_iter().flatten();
+        names.map(move |name| format!("{path}/{name}"))
+    };
+    // A script is in the folder of its kind, or of a suite of that kind.
+    let in_kinds = children("tests".to_owned()).flat_map(children);
+    for script in in_kinds.flat_map(|path| children(path.clone()).chain([path])) {
+        if read(&script).starts_with("#!/") && !NOT_TESTS.contains(&script.as_str()) {
+            let lists = SCENARIO_LISTS.iter().filter(|list| list.0 == script);
+            let scenarios = lists.flat_map(|(_, file, list)| entries(&read(file), list));
+            found.extend(unlisted(&stages, &script, &scenarios.collect::<Vec<_>>()));
         }
     }
     found

@@ -1,4 +1,4 @@
-//! Tests of the acceptor. `tests/clients/identity` runs it against a real KDC and real clients.
+//! Tests of the acceptor. `tests/compatibility/clients/identity` runs it against a real KDC and real clients.
 
 use picky_krb::constants::key_usages::AP_REP_ENC;
 use picky_krb::data_types::EncApRepPart;

@@ -1,4 +1,4 @@
-//! Covers what `tests/migration/run` cannot set up on one Kafka broker.
+//! Covers what `tests/features/migration/run` cannot set up on one Kafka broker.
 
 use std::rc::Rc;
 

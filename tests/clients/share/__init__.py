@@ -1,1 +1,0 @@
-"""The scenarios of `tests/clients/queues`."""

@@ -1,0 +1,1 @@
+"""The scenarios of `tests/compatibility/clients/queues`."""
