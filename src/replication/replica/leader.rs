@@ -17,6 +17,10 @@ use ottla_state::partition::PartitionState;
 use ottla_state::producer_state::{BatchDecision, PendingBatches, ProducerError};
 use ottla_state::transaction_state::{Admission, TransactionalProducer};
 
+use self::awaited_retries::AwaitedRetries;
+
+mod awaited_retries;
+
 /// The leader's decision about a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
@@ -77,26 +81,12 @@ pub struct Leader {
     in_flight: BTreeMap<RaftIndex, u64>,
     in_flight_bytes: u64,
     poisoned: bool,
-    /// For each producer, the earliest batch that was rejected with a retriable error. The
-    /// producer's later batches must not be accepted until that batch is retried.
-    sent_back: BTreeMap<ProducerId, AwaitedRetry>,
+    /// The log end offset when this replica began to lead in `term`.
+    term_start: Offset,
+    /// Whether another broker may have led in an earlier term.
+    pub(super) has_peers: bool,
+    retries: AwaitedRetries,
 }
-
-/// A batch that was rejected with a retriable error and is expected to be retried.
-#[derive(Clone, Copy, Debug)]
-struct AwaitedRetry {
-    epoch: i16,
-    sequence: i32,
-    /// How many more of the producer's later batches may be rejected while waiting for this one.
-    waits: u8,
-}
-
-/// The maximum number of later batches that are rejected while waiting for a retry. After that, the
-/// producer is assumed to have dropped the missing batch.
-const WAITS_MAX: u8 = 100;
-
-/// The maximum number of producers tracked in `sent_back`.
-const AWAITED_RETRIES_MAX: usize = 10_000;
 
 impl Leader {
     /// Creates a leader for `term` whose next entry lands at `next`. All earlier entries must be
@@ -112,7 +102,9 @@ impl Leader {
             in_flight: BTreeMap::new(),
             in_flight_bytes: 0,
             poisoned: false,
-            sent_back: BTreeMap::new(),
+            term_start: next.base_offset,
+            has_peers: false,
+            retries: AwaitedRetries::default(),
         }
     }
 
@@ -120,59 +112,27 @@ impl Leader {
     /// its later batches may arrive first. An unknown producer may start at any sequence number, so
     /// without this record the leader would accept those batches and leave a gap.
     pub fn expect_retry(&mut self, header: &BatchHeader) {
-        if !header.has_producer() || header.is_control() {
-            return;
-        }
-        let (epoch, sequence) = (header.producer_epoch, header.base_sequence);
-        let new = AwaitedRetry {
-            epoch,
-            sequence,
-            waits: WAITS_MAX,
-        };
-        let noted = self
-            .sent_back
-            .entry(ProducerId(header.producer_id))
-            .or_insert(new);
-        if epoch > noted.epoch || (epoch == noted.epoch && is_before(sequence, noted.sequence)) {
-            *noted = new;
-        }
-        if self.sent_back.len() > AWAITED_RETRIES_MAX {
-            self.sent_back.pop_first();
+        if header.has_producer() && !header.is_control() {
+            self.retries.record(header);
         }
     }
 
     /// Returns whether a batch must wait for the retry of an earlier batch from the same producer.
     ///
-    /// Returning an out-of-order error instead would make the producer bump its epoch and resend
-    /// stored but unacknowledged batches as new ones. The batch only waits if the rejected batch is
-    /// exactly the next expected one, because the producer may have dropped any other batch.
+    /// Returning an out-of-order error instead would make librdkafka bump its epoch, and resend the
+    /// stored but unacknowledged batches of all its partitions as new ones.
     pub fn must_wait_for_retry(
         &mut self,
         committed: &PartitionState,
         header: &BatchHeader,
     ) -> bool {
-        let producer = ProducerId(header.producer_id);
-        let Some(noted) = self.sent_back.get_mut(&producer) else {
-            return false;
+        let (producers, producer) = (committed.producers(), ProducerId(header.producer_id));
+        let expected = producers.expected(&self.overlay, producer);
+        let is_inherited = || match expected {
+            Some(_) => producers.has_batch_before(producer, self.term_start),
+            None => self.has_peers && self.term > Term(1),
         };
-        let (epoch, missing) = (noted.epoch, noted.sequence);
-        let expected = committed.producers().expected(&self.overlay, producer);
-        let is_over = header.producer_epoch > epoch
-            || (header.producer_epoch == epoch && header.base_sequence == missing)
-            || expected.is_some_and(|(known, next)| {
-                known.0 > epoch || (known.0 == epoch && is_before(missing, next))
-            });
-        let is_behind = header.producer_epoch == epoch && is_before(missing, header.base_sequence);
-        let waits = is_behind
-            && expected
-                .is_none_or(|(known, next)| missing == if known.0 == epoch { next } else { 0 });
-
-        if is_over || (waits && noted.waits == 0) {
-            self.sent_back.remove(&producer);
-            return false;
-        }
-        noted.waits -= u8::from(waits);
-        waits
+        header.has_producer() && self.retries.must_wait(header, expected, is_inherited)
     }
 
     /// Returns whether an unknown producer starts with a nonzero sequence number. Its earlier
@@ -372,6 +332,7 @@ impl Leader {
 
     /// Records that a batch was proposed at the position returned by [`Leader::decide`].
     pub fn proposed_batch(&mut self, header: &BatchHeader, bytes: u64) -> PredictedPosition {
+        self.retries.proposed(header);
         let place = self.proposed_command(bytes);
         self.overlay.note(
             LogId {
@@ -441,19 +402,12 @@ impl Leader {
             self.in_flight.is_empty(),
             "overlay-predicts: rebuilt with proposals outstanding"
         );
-        let sent_back = std::mem::take(&mut self.sent_back);
-        *self = Self {
-            sent_back,
-            ..Self::new(term, next)
-        };
+        let old = std::mem::replace(self, Self::new(term, next));
+        self.retries = old.retries;
+        if old.term == term {
+            self.term_start = old.term_start;
+        }
     }
-}
-
-/// Returns whether `sequence` precedes `other` within one epoch. Sequence numbers wrap around to 0
-/// after `i32::MAX`.
-const fn is_before(sequence: i32, other: i32) -> bool {
-    let ahead = other.wrapping_sub(sequence) & i32::MAX;
-    ahead > 0 && ahead < 1 << 30
 }
 
 #[cfg(test)]

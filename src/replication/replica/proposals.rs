@@ -28,6 +28,15 @@ pub(super) struct ProposalTracker {
     flaws: Flaws,
 }
 
+/// Why a replica may not know of a producer's rejected batches.
+#[derive(Clone, Copy, Default)]
+pub(super) struct UnseenRejections {
+    /// They may have arrived before the replica was open.
+    pub(super) is_new: bool,
+    /// They may have gone to another broker.
+    pub(super) has_peers: bool,
+}
+
 /// The action to take for a batch.
 #[derive(Debug)]
 pub(super) enum BatchAction {
@@ -80,7 +89,7 @@ impl ProposalTracker {
         header: &BatchHeader,
         admission: Admission,
         has_room: bool,
-        is_new: bool,
+        unseen: UnseenRejections,
         machine: &Mutex<PartitionState, order::Partition>,
         progress: impl FnOnce() -> ReplicaProgress,
     ) -> Result<BatchAction, MissingPrecondition> {
@@ -95,9 +104,10 @@ impl ProposalTracker {
         if machine.is_mirror() {
             return Err(MissingPrecondition::Leadership);
         }
+        leader.has_peers = unseen.has_peers;
         if !header.is_control()
             && (leader.must_wait_for_retry(&machine, header)
-                || (is_new && leader.starts_mid_sequence(&machine, header)))
+                || (unseen.is_new && leader.starts_mid_sequence(&machine, header)))
         {
             return Err(MissingPrecondition::Leadership);
         }

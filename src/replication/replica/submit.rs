@@ -15,7 +15,7 @@ use ottla_state::partition;
 use tokio::sync::oneshot;
 
 use crate::leader::{BatchResponse, PredictedPosition, ReplicaProgress};
-use crate::proposals::{BatchAction, MissingPrecondition, ProposalTracker};
+use crate::proposals::{BatchAction, MissingPrecondition, ProposalTracker, UnseenRejections};
 use crate::state::Replica;
 use crate::submission::{
     CommandRequest, MirrorGuard, MirrorWrite, Request, Submission, SubmitCallback, SubmitError,
@@ -160,9 +160,13 @@ async fn propose_batch(
         purpose
     };
 
-    let (machine, is_new) = (replica.machine(), replica.is_new());
+    let machine = replica.machine();
+    let unseen = UnseenRejections {
+        is_new: replica.is_new(),
+        has_peers: replica.published.node.has_peers(),
+    };
     let step = |has_room| {
-        shared.admit_batch(&header, admission, has_room, is_new, machine, || {
+        shared.admit_batch(&header, admission, has_room, unseen, machine, || {
             progress(replica)
         })
     };
@@ -174,7 +178,8 @@ async fn propose_batch(
         // Without a lease this leader may be deposed, and could reject a batch that the current
         // leader would accept.
         Ok(BatchAction::Answer(BatchResponse::Refused(_))) if replica.term().is_none() => {
-            done(Err(SubmitError::NotLeader))
+            replica.expect_retry(&header);
+            done(Err(SubmitError::NotLeader));
         }
         Ok(BatchAction::Answer(answer)) => done(to_submit_result(answer)),
         Ok(BatchAction::After(index, answer)) => shared.park(index, move |applied| {

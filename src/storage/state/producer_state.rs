@@ -297,6 +297,13 @@ impl ProducerState {
             .map(|producer| producer.last().base_offset)
     }
 
+    /// Returns whether one of a producer's last [`BATCHES_KEPT`] batches starts before `offset`.
+    #[must_use]
+    pub fn has_batch_before(&self, id: ProducerId, offset: Offset) -> bool {
+        let oldest = self.producers.get(&id).and_then(|it| it.batches.front());
+        oldest.is_some_and(|batch| batch.base_offset < offset)
+    }
+
     /// Iterates in ID order over each producer's ID, epoch and last sequence number.
     pub fn last_sequences(&self) -> impl Iterator<Item = (ProducerId, ProducerEpoch, i32)> {
         self.producers

@@ -3,6 +3,7 @@ use ottla_protocol::compression::Compression;
 use ottla_protocol::record::{BatchBuilder, NewRecord, Producer};
 use ottla_state::{CommittedEntry, Payload, StateMachine};
 
+use super::awaited_retries::WAITS_MAX;
 use super::*;
 
 const TERM: Term = Term(3);
@@ -186,7 +187,7 @@ fn batches_after_a_rejected_batch_wait_for_its_retry() {
         !leader.must_wait_for_retry(&PartitionState::default(), &batch(0, 0)),
         "the missing batch should be accepted"
     );
-    assert!(!leader.must_wait_for_retry(&PartitionState::default(), &batch(0, 3)));
+    let mut leader = Leader::new(TERM, START);
     leader.expect_retry(&batch(0, i32::MAX));
     assert!(
         leader.must_wait_for_retry(&PartitionState::default(), &batch(0, 2)),
@@ -268,4 +269,115 @@ fn the_wait_for_a_retry_that_never_arrives_is_bounded() {
     leader.expect_retry(&header(0));
     assert!((0..WAITS_MAX).all(|_| leader.must_wait_for_retry(&machine, &header(2))));
     assert!(!leader.must_wait_for_retry(&machine, &header(2)));
+}
+
+/// Returns the state after batches with the sequence numbers 0, 2 and 4, and the next position.
+fn three_batches() -> (PartitionState, PredictedPosition) {
+    let (mut machine, mut leader) = (PartitionState::default(), Leader::new(TERM, START));
+    for sequence in [0, 2, 4] {
+        let position = propose(&mut leader, &machine, sequence);
+        apply(&mut machine, position, sequence);
+    }
+    (machine, leader.next)
+}
+
+#[test]
+fn a_rejected_batch_that_another_leader_stored_does_not_hide_a_later_rejection() {
+    let (machine, _) = three_batches();
+    for stored in [0, 4] {
+        let mut leader = Leader::new(TERM, START);
+        leader.expect_retry(&header(stored));
+        leader.expect_retry(&header(6));
+        assert!(leader.must_wait_for_retry(&machine, &header(8)));
+    }
+}
+
+#[test]
+fn the_retry_of_one_batch_does_not_end_the_wait_for_the_next() {
+    let (machine, mut leader) = (PartitionState::default(), Leader::new(TERM, START));
+    leader.expect_retry(&header(0));
+    leader.expect_retry(&header(2));
+    assert!(!leader.must_wait_for_retry(&machine, &header(0)));
+    propose(&mut leader, &machine, 0);
+    assert!(leader.must_wait_for_retry(&machine, &header(4)));
+}
+
+#[test]
+fn a_new_leader_reports_a_sequence_gap_only_when_the_batch_is_retried() {
+    let (machine, next) = three_batches();
+    let mut leader = Leader::new(TERM, START);
+    assert!(!leader.must_wait_for_retry(&machine, &header(8)));
+
+    leader.rebuild(Term(4), next);
+    for sequence in [8, 10] {
+        assert!(leader.must_wait_for_retry(&machine, &header(sequence)));
+        leader.expect_retry(&header(sequence));
+    }
+    assert!(!leader.must_wait_for_retry(&machine, &header(8)));
+}
+
+#[test]
+fn an_accepted_retry_does_not_delay_a_producer_that_resumes_after_it_has_expired() {
+    let (expired, mut leader) = (PartitionState::default(), Leader::new(TERM, START));
+    leader.expect_retry(&header(0));
+    let position = propose(&mut leader, &expired, 0);
+    leader.applied(position.index);
+    assert!(!leader.must_wait_for_retry(&expired, &header(2)));
+}
+
+#[test]
+fn a_wait_that_ends_admits_the_earliest_waiting_batch_first() {
+    for in_flight in 1..=5 {
+        let (machine, mut leader) = (PartitionState::default(), Leader::new(TERM, START));
+        leader.expect_retry(&header(0));
+        let mut arrivals = (1..=in_flight).map(|it| 2 * it).cycle().take(100);
+        let admitted = arrivals.find(|it| {
+            let waits = leader.must_wait_for_retry(&machine, &header(*it));
+            leader.expect_retry(&header(*it));
+            !waits
+        });
+        assert_eq!(admitted, Some(2));
+    }
+}
+
+#[test]
+fn a_wait_lasts_while_the_missing_batch_keeps_being_rejected() {
+    let ((machine, _), mut leader) = (three_batches(), Leader::new(TERM, START));
+    for _ in 0..2 * WAITS_MAX {
+        leader.expect_retry(&header(6));
+        assert!(leader.must_wait_for_retry(&machine, &header(8)));
+        leader.expect_retry(&header(8));
+    }
+}
+
+#[test]
+fn a_batch_that_is_rejected_for_another_reason_is_not_overtaken_when_a_wait_ends() {
+    let (machine, mut leader) = (PartitionState::default(), Leader::new(TERM, START));
+    leader.expect_retry(&header(0));
+    for _ in 0..2 * WAITS_MAX {
+        leader.expect_retry(&header(10));
+        assert!(leader.must_wait_for_retry(&machine, &header(12)));
+        leader.expect_retry(&header(12));
+    }
+}
+
+#[test]
+fn after_a_leader_change_an_unknown_producer_starts_mid_sequence_only_with_a_retry() {
+    let (machine, mut leader) = (PartitionState::default(), Leader::new(TERM, START));
+    leader.has_peers = true;
+    assert!(!leader.must_wait_for_retry(&machine, &header(0)));
+    assert!(leader.must_wait_for_retry(&machine, &header(2)));
+    leader.expect_retry(&header(2));
+    assert!(!leader.must_wait_for_retry(&machine, &header(2)));
+}
+
+#[test]
+fn a_batch_without_a_producer_id_never_waits() {
+    let mut leader = Leader::new(TERM, START);
+    leader.has_peers = true;
+    let batch = BatchHeader {
+        producer_id: -1,
+        ..header(2)
+    };
+    assert!(!leader.must_wait_for_retry(&PartitionState::default(), &batch));
 }

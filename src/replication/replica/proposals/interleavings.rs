@@ -134,7 +134,7 @@ fn interleaved_rejections_leave_no_gap_in_a_producers_sequence() {
                         &header,
                         Admission::Unverified,
                         has_room,
-                        false,
+                        Default::default(),
                         &core.machine,
                         || *core.log.lock(),
                     );
