@@ -4,6 +4,7 @@ use std::io;
 
 use ottla_base::printable::shown;
 use ottla_client::ClientError;
+use ottla_client::reader::{FetchError, UnreadableRecords};
 use ottla_protocol::error_code::ErrorCode;
 
 use crate::exit::Exit;
@@ -75,6 +76,22 @@ pub enum Failure {
         /// The total number of operations.
         of: usize,
     },
+}
+
+impl From<UnreadableRecords> for Failure {
+    fn from(UnreadableRecords { position, problem }: UnreadableRecords) -> Self {
+        let what = format!(
+            "partition {} of topic {}",
+            position.partition, position.topic
+        );
+        Self::Data { what, problem }
+    }
+}
+
+impl From<Box<FetchError>> for Failure {
+    fn from(failed: Box<FetchError>) -> Self {
+        failed.corruption().map_or(failed.error.into(), Self::from)
+    }
 }
 
 impl Failure {

@@ -100,7 +100,7 @@ impl Client {
                 OffsetSpec::End => -1,
                 OffsetSpec::Time(timestamp) => timestamp,
             };
-            let wanted = |partition: &i32| ListOffsetsPartition {
+            let query = |partition: &i32| ListOffsetsPartition {
                 partition_index: *partition,
                 current_leader_epoch: -1,
                 timestamp,
@@ -110,7 +110,7 @@ impl Client {
                 isolation_level: self.reads_committed().into(),
                 topics: vec![ListOffsetsTopic {
                     name: name.clone(),
-                    partitions: partitions.iter().map(wanted).collect(),
+                    partitions: partitions.iter().map(query).collect(),
                 }],
                 ..ListOffsetsRequest::default()
             };
@@ -184,20 +184,17 @@ pub fn group_by_leader(
     partitions: &[i32],
 ) -> Result<BTreeMap<i32, Vec<i32>>, ClientError> {
     let mut leaders: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-    for wanted in partitions {
-        let partition = topic
-            .partitions
-            .iter()
-            .find(|partition| partition.partition_index == *wanted);
-        let partition = partition.ok_or_else(|| ClientError::NoPartition {
-            topic: topic.name.as_deref().unwrap_or_default().to_owned(),
-            partition: *wanted,
-            count: topic.partitions.len(),
-        })?;
-        leaders
-            .entry(partition.leader_id)
-            .or_default()
-            .push(*wanted);
+    let known = topic.partitions.iter();
+    let leader_of: BTreeMap<_, _> = known.map(|it| (it.partition_index, it.leader_id)).collect();
+    for &partition in partitions {
+        let leader = leader_of
+            .get(&partition)
+            .ok_or_else(|| ClientError::NoPartition {
+                topic: topic.name.as_deref().unwrap_or_default().to_owned(),
+                partition,
+                count: topic.partitions.len(),
+            })?;
+        leaders.entry(*leader).or_default().push(partition);
     }
     Ok(leaders)
 }

@@ -19,6 +19,7 @@ mod leaders;
 pub mod partitioner;
 mod pipeline;
 mod pool;
+pub mod reader;
 mod report;
 mod sasl;
 pub mod sender;

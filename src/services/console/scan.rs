@@ -8,13 +8,10 @@ use std::time::Duration;
 use ottla_admin_client::record_filter::RecordFilter;
 use ottla_admin_client::serdes::{MemoryBudget, Part};
 use ottla_cli_common::connect::Failure;
-use ottla_client::aborted::AbortedBatchFilter;
-use ottla_client::{Batches, Client, ClientError, fetch_request, group_by_leader};
-use ottla_protocol::messages::FetchRequest;
-use ottla_protocol::messages::fetch::PartitionData;
+use ottla_client::Client;
+use ottla_client::reader::{FetchOptions, PartitionReader, fetch};
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
-use ottla_protocol::record::{Record, read_records};
-use ottla_protocol::value::Records;
+use ottla_protocol::record::Record;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -24,8 +21,6 @@ use crate::record_data::RecordData;
 
 /// The number of records per page.
 pub(super) const PAGE: usize = 50;
-const FETCH_BYTES: i32 = 2 << 20;
-const PARTITION_BYTES: i32 = 256 << 10;
 /// The maximum decompressed size of one batch.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// The decompressed size above which a batch needs one of the [`LARGE_BATCHES`].
@@ -107,11 +102,11 @@ pub(super) struct ScanOptions {
 
 /// The state and results of a scan.
 pub(super) struct Scan {
-    wanted: ScanOptions,
+    options: ScanOptions,
     decoder: RecordDecoder,
     /// The ranges that remain to be read. A range is cut short once none of its remaining records
     /// can appear on the page.
-    left: Ranges,
+    remaining: Ranges,
     latest: BTreeMap<i32, i64>,
     bytes: usize,
     pub(super) messages: Vec<Message>,
@@ -127,15 +122,15 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    pub(super) fn new(wanted: ScanOptions, left: Ranges) -> Self {
-        let edges = left
+    pub(super) fn new(options: ScanOptions, remaining: Ranges) -> Self {
+        let edges = remaining
             .iter()
             .map(|(partition, range)| (*partition, range.start))
             .collect();
         Self {
-            decoder: RecordDecoder::new(&wanted.memory),
-            wanted,
-            left,
+            decoder: RecordDecoder::new(&options.memory),
+            options,
+            remaining,
             latest: BTreeMap::new(),
             bytes: 0,
             messages: Vec::new(),
@@ -149,7 +144,7 @@ impl Scan {
     /// Returns the number of offsets that have not been read. After a scan, these are the offsets
     /// that exceeded the budget.
     pub(super) fn unread(&self) -> i64 {
-        self.left
+        self.remaining
             .values()
             .map(|range| (range.end - range.start).max(0))
             .sum()
@@ -157,7 +152,7 @@ impl Scan {
 
     /// Returns the fields in the filter that none of the scanned records has.
     pub(super) fn unseen_fields(&self) -> Vec<&str> {
-        let filter = Some(&self.wanted.filter.0).filter(|_| self.seen > 0);
+        let filter = Some(&self.options.filter.0).filter(|_| self.seen > 0);
         filter.map(RecordFilter::unseen_fields).unwrap_or_default()
     }
 
@@ -166,30 +161,20 @@ impl Scan {
         client: &mut Client,
         topic: &MetadataResponseTopic,
     ) -> Result<Self, Failure> {
-        let (began, (time, bytes)) = (Instant::now(), self.wanted.budget);
-        while self.unread() > 0 && began.elapsed() < time && self.bytes < bytes {
+        let (started, (time, bytes)) = (Instant::now(), self.options.budget);
+        let limits = FetchOptions {
+            max_bytes: 2 << 20,
+            partition_bytes: 256 << 10,
+            max_wait: Duration::ZERO,
+            reads_committed: client.reads_committed(),
+        };
+        while self.unread() > 0 && started.elapsed() < time && self.bytes < bytes {
             let before = self.unread();
-            let unread: Vec<i32> = self
-                .left
-                .iter()
-                .filter(|(_, range)| !range.is_empty())
-                .map(|(at, _)| *at)
-                .collect();
-            let leaders = group_by_leader(topic, &unread)?.into_iter();
-            let requests = leaders.map(|(leader, some)| {
-                (leader, self.request(topic, &some, client.reads_committed()))
-            });
-            for (_, response) in client.call_each(requests.collect(), client.timeout()).await {
-                let response = response?;
-                ClientError::check("reading", response.error_code, None)?;
-                for data in response
-                    .responses
-                    .into_iter()
-                    .flat_map(|topic| topic.partitions)
-                {
-                    self.scan_partition(client, name_of(topic), data, began + time)
-                        .await?;
-                }
+            let unread = self.remaining.iter().filter(|(_, range)| !range.is_empty());
+            let offsets = unread.map(|(index, range)| (*index, range.start)).collect();
+            for fetched in fetch(client, vec![(topic, offsets)], limits).await? {
+                self.scan_partition(client, name_of(topic), fetched?, started + time)
+                    .await?;
             }
             if self.unread() == before {
                 break;
@@ -199,81 +184,52 @@ impl Scan {
         Ok(self)
     }
 
-    fn request(
-        &self,
-        topic: &MetadataResponseTopic,
-        partitions: &[i32],
-        reads_committed: bool,
-    ) -> FetchRequest {
-        let offsets = partitions
-            .iter()
-            .map(|index| (*index, self.left[index].start));
-        let request = fetch_request(topic, offsets, FETCH_BYTES, PARTITION_BYTES);
-        FetchRequest {
-            isolation_level: reads_committed.into(),
-            ..request
-        }
-    }
-
     async fn scan_partition(
         &mut self,
         client: &mut Client,
         topic: &str,
-        data: PartitionData,
-        until: Instant,
+        batches: PartitionReader,
+        deadline: Instant,
     ) -> Result<(), Failure> {
-        let partition = data.partition_index;
-        let Some(from) = self.left.get(&partition).map(|range| range.start) else {
-            return Ok(());
-        };
-        let what = format!("reading partition {partition} of topic {topic} from offset {from}");
-        ClientError::check(&what, data.error_code, None)?;
-        let damaged = |problem: String| Failure::Data {
-            what: what.clone(),
-            problem,
-        };
-
-        let records = data.records.map(Records::into_bytes).unwrap_or_default();
-        self.bytes += records.len();
-        let mut aborted = AbortedBatchFilter::new(data.aborted_transactions.unwrap_or_default());
-        for next in Batches::new(records, from) {
+        let partition = batches.position.partition;
+        self.bytes += batches.bytes;
+        for batch in batches {
             // Check the deadline per batch, because a small batch may decompress to a huge one.
             // Always read at least one batch, so that the scan makes progress.
-            if self.left[&partition].is_empty() || (self.seen > 0 && Instant::now() > until) {
+            if self.remaining[&partition].is_empty() || (self.seen > 0 && Instant::now() > deadline)
+            {
                 break;
             }
-            let (header, batch) = next.map_err(|error| damaged(error.to_string()))?;
-            if !aborted.should_skip(&header) {
-                let (_permit, records) = match read_records(&batch, SMALL_BATCH_BYTES_MAX) {
-                    Ok(records) => (None, Ok(records)),
-                    Err(_) => (
-                        LARGE_BATCHES.acquire().await.ok(),
-                        read_records(&batch, BATCH_BYTES_MAX),
-                    ),
-                };
-                for record in records.map_err(|error| damaged(error.to_string()))? {
-                    let record = record.map_err(|error| damaged(error.to_string()))?;
-                    if !self.left[&partition].contains(&record.offset) {
-                        continue;
+            let batch = batch?;
+            let (_permit, records) = match batch.records_within(SMALL_BATCH_BYTES_MAX) {
+                Ok(records) => (None, records),
+                Err(_) => (
+                    LARGE_BATCHES.acquire().await.ok(),
+                    batch.records_within(BATCH_BYTES_MAX)?,
+                ),
+            };
+            for record in records {
+                let record = record?;
+                if !self.remaining[&partition].contains(&record.offset) {
+                    continue;
+                }
+                let mut decodings = self.decode(client, topic, &record, false).await;
+                let has_schema = decodings.key.is_some() || decodings.value.is_some();
+                if self.examine_record(&record, &decodings) {
+                    if self.options.is_exact {
+                        decodings = self.decode(client, topic, &record, true).await;
                     }
-                    let mut decodings = self.decode(client, topic, &record, false).await;
-                    let has_schema = decodings.key.is_some() || decodings.value.is_some();
-                    if self.examine_record(&record, &decodings) {
-                        if self.wanted.is_exact {
-                            decodings = self.decode(client, topic, &record, true).await;
-                        }
-                        self.keep_record(partition, &record, decodings);
-                    }
-                    // A small record may decode to a huge one, and each condition on a field parses
-                    // it, so even one batch can take too long.
-                    let is_costly = has_schema || self.wanted.filter.0.tests_fields();
-                    if is_costly && Instant::now() > until {
-                        self.advance(partition, record.offset + 1);
-                        return Ok(());
-                    }
+                    self.keep_record(partition, &record, decodings);
+                }
+                // A small record may decode to a huge one, and each condition on a field parses
+                // it, so even one batch can take too long.
+                let is_costly = has_schema || self.options.filter.0.tests_fields();
+                if is_costly && Instant::now() > deadline {
+                    self.advance(partition, record.offset + 1);
+                    return Ok(());
                 }
             }
-            self.advance(partition, header.next_offset());
+            self.advance(partition, batch.header.next_offset());
             tokio::task::coop::consume_budget().await;
         }
         Ok(())
@@ -286,7 +242,7 @@ impl Scan {
         record: &Record,
         is_exact: bool,
     ) -> Decodings {
-        if !self.wanted.decodes {
+        if !self.options.decodes {
             return Decodings::default();
         }
         Decodings {
@@ -302,11 +258,11 @@ impl Scan {
     }
 
     fn advance(&mut self, partition: i32, to: i64) {
-        let Some(range) = self.left.get_mut(&partition) else {
+        let Some(range) = self.remaining.get_mut(&partition) else {
             return;
         };
         range.start = to.min(range.end);
-        if !self.wanted.keeps_last {
+        if !self.options.keeps_last {
             self.edges.insert(partition, range.start);
         }
     }
@@ -314,7 +270,7 @@ impl Scan {
     /// Counts a record, and returns whether it matches the filter.
     fn examine_record(&mut self, record: &Record, decodings: &Decodings) -> bool {
         self.seen += 1;
-        let is_match = self.wanted.filter.matches(record, decodings);
+        let is_match = self.options.filter.matches(record, decodings);
         if !is_match && let Some(Decoding { json: Err(why), .. }) = &decodings.value {
             self.undecoded.get_or_insert_with(|| (0, why.clone())).0 += 1;
         }
@@ -322,7 +278,7 @@ impl Scan {
     }
 
     fn keep_record(&mut self, partition: i32, record: &Record, decodings: Decodings) {
-        if !self.left[&partition].contains(&record.offset) {
+        if !self.remaining[&partition].contains(&record.offset) {
             return;
         }
 
@@ -334,7 +290,7 @@ impl Scan {
         let stored = |bytes: &Option<bytes::Bytes>, max| {
             bytes.as_ref().map(|bytes| RecordData::new(bytes, max))
         };
-        let max = self.wanted.bytes_max;
+        let max = self.options.bytes_max;
         let headers = record.headers.iter().take(HEADERS_MAX);
         self.messages.push(Message {
             partition,
@@ -364,7 +320,7 @@ impl Scan {
         self.messages
             .sort_by_key(|it| (it.order, it.partition, it.offset));
         let over = self.messages.len().saturating_sub(PAGE);
-        let dropped = if self.wanted.keeps_last {
+        let dropped = if self.options.keeps_last {
             0..over
         } else {
             self.messages.len() - over..self.messages.len()
@@ -372,9 +328,9 @@ impl Scan {
         for message in self.messages.drain(dropped) {
             self.left_out += 1;
             let edge = self.edges.entry(message.partition).or_default();
-            if self.wanted.keeps_last {
+            if self.options.keeps_last {
                 *edge = (*edge).max(message.offset + 1);
-            } else if let Some(range) = self.left.get_mut(&message.partition) {
+            } else if let Some(range) = self.remaining.get_mut(&message.partition) {
                 let end = range.end.min(message.offset);
                 (*range, *edge) = (end..end, end);
             }
@@ -388,7 +344,7 @@ mod tests {
 
     /// Scans three partitions of 300 records each, whose timestamps are not monotonic.
     fn scan(keeps_last: bool, ranges: Ranges) -> Scan {
-        let wanted = ScanOptions {
+        let options = ScanOptions {
             filter: Filter::default(),
             keeps_last,
             decodes: false,
@@ -397,7 +353,7 @@ mod tests {
             bytes_max: 9,
             budget: (Duration::MAX, 0),
         };
-        let mut scan = Scan::new(wanted, ranges);
+        let mut scan = Scan::new(options, ranges);
         for batch in 0..10 {
             for partition in 0..3 {
                 for offset in batch * 30..(batch + 1) * 30 {
@@ -414,7 +370,7 @@ mod tests {
                         Decodings::default(),
                     );
                 }
-                let to = scan.left[&partition].start.max((batch + 1) * 30);
+                let to = scan.remaining[&partition].start.max((batch + 1) * 30);
                 scan.advance(partition, to);
             }
         }

@@ -254,7 +254,7 @@ pub(crate) async fn records(request: &Request, name: &str) -> ApiResult<Response
     if let Some(gap) = polled.gaps.first() {
         let why = format!(
             "Partition {} has no offset {}. Its log starts at offset {}.",
-            gap.partition, gap.wanted, gap.start
+            gap.partition, gap.requested, gap.start
         );
         return Err(ApiError::new(OUT_OF_RANGE, why));
     }
@@ -289,7 +289,8 @@ async fn format_events(
 ) -> ApiResult<Bytes> {
     for gap in &polled.gaps {
         sent.insert(gap.partition, gap.start);
-        let data = json!({ "partition": gap.partition, "wanted": gap.wanted, "start": gap.start });
+        let data =
+            json!({ "partition": gap.partition, "wanted": gap.requested, "start": gap.start });
         let _ = write!(
             out,
             "event: gap\nid: {}\ndata: {data}\n\n",

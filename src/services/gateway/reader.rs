@@ -7,15 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use ottla_client::aborted::AbortedBatchFilter;
-use ottla_client::{Batches, ClientError, Connection, OffsetSpec, RETRY_PAUSE, fetch_request};
+use ottla_client::reader::{
+    FetchOptions, Fetched, PartitionReader, UnreadableRecords, read_response,
+};
+use ottla_client::{ClientError, Connection, OffsetSpec, RETRY_PAUSE};
 use ottla_http_server::body::{BodyLimits, Reservation};
 use ottla_net::BoxFuture;
-use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::FetchResponse;
-use ottla_protocol::messages::fetch::PartitionData;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
-use ottla_protocol::record::{Record, read_records};
+use ottla_protocol::record::Record;
 use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -28,7 +27,6 @@ use crate::topics;
 const POLL_BYTES: i32 = 1 << 20;
 /// The maximum size of one record.
 const RECORD_BYTES_MAX: usize = 16 << 20;
-const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// How long one fetch waits at its broker.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(5);
 /// How often a reader looks for new partitions.
@@ -40,7 +38,7 @@ pub(crate) type Positions = BTreeMap<i32, i64>;
 /// A position that is not in its partition's log.
 pub(crate) struct Gap {
     pub(crate) partition: i32,
-    pub(crate) wanted: i64,
+    pub(crate) requested: i64,
     /// The log start offset, at which the reader continues.
     pub(crate) start: i64,
 }
@@ -57,11 +55,7 @@ pub(crate) struct Polled {
 }
 
 /// A finished fetch: the broker, the partitions that it was for, and its outcome.
-type Fetched = (
-    i32,
-    Vec<i32>,
-    Result<(Connection, FetchResponse), ClientError>,
-);
+type FinishedFetch = (i32, Vec<i32>, Result<(Connection, Fetched), ClientError>);
 
 pub(crate) struct Reader {
     pub(crate) session: Lease<Session>,
@@ -73,7 +67,7 @@ pub(crate) struct Reader {
     reads_all: bool,
     next_metadata: Instant,
     /// The fetches in flight, which outlive a poll. Their brokers and partitions are in `busy`.
-    fetches: FuturesUnordered<BoxFuture<'static, Fetched>>,
+    fetches: FuturesUnordered<BoxFuture<'static, FinishedFetch>>,
     busy: (BTreeSet<i32>, BTreeSet<i32>),
     /// The brokers whose last fetch failed, which are left alone until the next metadata.
     failed: BTreeSet<i32>,
@@ -188,10 +182,13 @@ impl Reader {
             };
             partitions.shuffle(&mut rand::rng());
             let offsets = partitions.iter().map(|it| (*it, self.positions[it]));
-            let mut request = fetch_request(&self.topic, offsets, POLL_BYTES, POLL_BYTES);
-            request.isolation_level = self.session.client.reads_committed().into();
-            (request.min_bytes, request.max_wait_ms) =
-                (1, wait.as_millis().try_into().unwrap_or(0));
+            let options = FetchOptions {
+                max_bytes: POLL_BYTES,
+                partition_bytes: POLL_BYTES,
+                max_wait: wait,
+                reads_committed: self.session.client.reads_committed(),
+            };
+            let request = options.request(&self.topic, offsets);
 
             let kept = self
                 .session
@@ -208,7 +205,7 @@ impl Reader {
                         None => opening.await?,
                     };
                     let response = connection.call(&request, wait + KAFKA_TIMEOUT).await?;
-                    Ok((connection, response))
+                    Ok((connection, read_response(&address, &request, response)))
                 };
                 (leader, partitions, fetch.await)
             }));
@@ -229,55 +226,52 @@ impl Reader {
 
     async fn accept(
         &mut self,
-        (broker, partitions, outcome): Fetched,
+        (broker, partitions, outcome): FinishedFetch,
         limit: usize,
         polled: &mut Polled,
     ) -> ApiResult<()> {
         self.busy.0.remove(&broker);
         partitions.iter().for_each(|it| _ = self.busy.1.remove(it));
-        let (connection, response) = match outcome {
+        let (connection, fetched) = match outcome {
             Ok(fetched) => fetched,
             Err(error) => return self.retry(broker, error, polled),
         };
         self.session.fetchers.insert(broker, connection);
 
-        let what = format!("reading topic {}", self.name);
-        ClientError::check(&what, response.error_code, None)?;
-        let mut moved = Vec::new();
-        for data in response.responses.into_iter().flat_map(|it| it.partitions) {
-            match ClientError::check(&what, data.error_code, None) {
-                Ok(()) => self.take_records(data, limit, polled)?,
-                Err(_) if data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE => {
-                    moved.push(data.partition_index)
-                }
-                // Retrying a corrupt range would stall the reader without an explanation.
-                Err(error) if data.error_code == ErrorCode::CORRUPT_MESSAGE => {
-                    return Err(error.into());
-                }
-                Err(error) => self.retry(broker, error, polled)?,
+        let mut out_of_range = Vec::new();
+        for partition in fetched {
+            match partition {
+                Ok(batches) => self.take_records(batches, limit, polled)?,
+                Err(failed) => match failed.out_of_range() {
+                    Some(position) => out_of_range.push(position.partition),
+                    None if failed.position.is_none() || failed.corruption().is_some() => {
+                        return Err(failed.error.into());
+                    }
+                    None => self.retry(broker, failed.error, polled)?,
+                },
             }
         }
-        if !moved.is_empty() {
+        if !out_of_range.is_empty() {
             for (partition, start) in topics::offsets(
                 &mut self.session.client,
                 &self.name,
-                &moved,
+                &out_of_range,
                 OffsetSpec::Start,
             )
             .await?
             {
-                let wanted = self.positions.insert(partition, start).unwrap_or(0);
-                if wanted > start {
+                let requested = self.positions.insert(partition, start).unwrap_or(0);
+                if requested > start {
                     return Err(ApiError::new(
                         OUT_OF_RANGE,
-                        format!("Offset {wanted} is past the end of partition {partition}."),
+                        format!("Offset {requested} is past the end of partition {partition}."),
                     ));
                 }
                 polled
                     .gaps
-                    .extend((wanted > 0 && wanted < start).then_some(Gap {
+                    .extend((requested > 0 && requested < start).then_some(Gap {
                         partition,
-                        wanted,
+                        requested,
                         start,
                     }));
             }
@@ -287,63 +281,54 @@ impl Reader {
 
     fn take_records(
         &mut self,
-        data: PartitionData,
+        batches: PartitionReader,
         limit: usize,
         polled: &mut Polled,
     ) -> ApiResult<()> {
-        let partition = data.partition_index;
+        let partition = batches.position.partition;
         let Some(position) = self.positions.get_mut(&partition) else {
             return Ok(());
         };
-        let unreadable = |error: &dyn std::fmt::Display| {
-            ApiError::new(
-                KAFKA_ERROR,
-                format!("Partition {partition} cannot be read: {error}."),
-            )
+        let unreadable = |UnreadableRecords { problem, .. }| {
+            let why = format!("Partition {partition} cannot be read: {problem}.");
+            ApiError::new(KAFKA_ERROR, why)
         };
         let is_full = |polled: &Polled| {
             polled.records.len() >= limit || polled.bytes >= POLL_BYTES.unsigned_abs() as usize
         };
-        let mut aborted = AbortedBatchFilter::new(data.aborted_transactions.unwrap_or_default());
-        for batch in Batches::new(data.records.unwrap_or_default().into_bytes(), *position) {
-            let (header, bytes) = batch.map_err(|error| unreadable(&error))?;
+        for batch in batches {
+            let batch = batch.map_err(unreadable)?;
             if is_full(polled) {
                 return Ok(());
             }
-            if !aborted.should_skip(&header) {
-                for record in read_records(&bytes, DECOMPRESSED_BYTES_MAX)
-                    .map_err(|error| unreadable(&error))?
-                {
-                    let mut record = record.map_err(|error| unreadable(&error))?;
-                    if is_full(polled) {
-                        return Ok(());
-                    }
-                    if record.offset >= *position {
-                        let size = size_bytes(&record);
-                        let admitted = if size > RECORD_BYTES_MAX {
-                            let why = format!(
-                                "The record at offset {} of partition {partition} is larger than the gateway's limit of {RECORD_BYTES_MAX} bytes.",
-                                record.offset
-                            );
-                            Err(ApiError::new(INVALID, why))
-                        } else {
-                            let reserved =
-                                self.limits.reserve(&mut polled.memory, polled.bytes + size);
-                            reserved.map_err(ApiError::from)
-                        };
-                        match admitted {
-                            // The records before it are returned first.
-                            Err(_) if !polled.records.is_empty() => return Ok(()),
-                            other => other?,
-                        }
-                        *position = record.offset + 1;
-                        polled.bytes += size;
-                        detach(&mut record);
-                        polled.records.push((partition, record));
-                    }
+            for record in batch.records().map_err(unreadable)? {
+                let mut record = record.map_err(unreadable)?;
+                if is_full(polled) {
+                    return Ok(());
                 }
+                let size = size_bytes(&record);
+                let admitted = if size > RECORD_BYTES_MAX {
+                    let why = format!(
+                        "The record at offset {} of partition {partition} is larger than the \
+                         gateway's limit of {RECORD_BYTES_MAX} bytes.",
+                        record.offset
+                    );
+                    Err(ApiError::new(INVALID, why))
+                } else {
+                    let reserved = self.limits.reserve(&mut polled.memory, polled.bytes + size);
+                    reserved.map_err(ApiError::from)
+                };
+                match admitted {
+                    // The records before it are returned first.
+                    Err(_) if !polled.records.is_empty() => return Ok(()),
+                    other => other?,
+                }
+                *position = record.offset + 1;
+                polled.bytes += size;
+                detach(&mut record);
+                polled.records.push((partition, record));
             }
-            *position = header.next_offset();
+            *position = batch.header.next_offset();
         }
         Ok(())
     }

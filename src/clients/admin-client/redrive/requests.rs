@@ -4,19 +4,17 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_cli_common::connect::Failure;
-use ottla_client::aborted::AbortedBatchFilter;
-use ottla_client::{Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request};
+use ottla_client::reader::{FetchOptions, PartitionReader, fetch};
+use ottla_client::{Client, ClientError, OffsetSpec, RETRY_PAUSE};
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::fetch::PartitionData;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{InitProducerIdRequest, ProduceRequest};
-use ottla_protocol::record::{Record, read_records};
-use tokio::time::{Instant, sleep};
+use ottla_protocol::record::Record;
+use tokio::time::{Duration, Instant, sleep};
 
 const FETCH_BYTES: i32 = 512 << 10;
-const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
 /// Allows retries for twice the client's timeout, so that a request that times out is retried.
 pub(super) struct Retry(Instant);
@@ -160,40 +158,34 @@ impl Topic {
         Ok((fetched.records, fetched.next_offset.min(range.end)))
     }
 
-    /// Fetches once from `offset`, and decodes the batches that `is_wanted` selects.
+    /// Fetches once from `offset`, and decodes the batches that `is_selected` selects.
     pub(super) async fn read(
         &mut self,
         client: &mut Client,
         index: i32,
         offset: i64,
-        only_committed: bool,
-        is_wanted: impl Fn(&BatchHeader) -> bool,
+        reads_committed: bool,
+        is_selected: impl Fn(&BatchHeader) -> bool,
     ) -> Result<Fetched, Failure> {
         let retry = Retry::new(client);
-        let data = loop {
-            match self.fetch(client, index, offset, only_committed).await {
-                Ok(data) => break data,
+        let mut batches = loop {
+            match self.fetch(client, index, offset, reads_committed).await {
+                Ok(batches) => break batches,
                 Err(error) => self.prepare_retry(client, &retry, error).await?,
             }
         };
 
-        let mut aborted = AbortedBatchFilter::new(data.aborted_transactions.unwrap_or_default());
-        let mut batches = Batches::new(data.records.unwrap_or_default().into_bytes(), offset);
         let mut records = Vec::new();
         for batch in &mut batches {
-            let (header, bytes) = batch.map_err(|error| self.invalid(index, &error))?;
-            if aborted.should_skip(&header) || !is_wanted(&header) {
-                continue;
-            }
-            let decoded = read_records(&bytes, DECOMPRESSED_BYTES_MAX);
-            for record in decoded.map_err(|error| self.invalid(index, &error))? {
-                records.push(record.map_err(|error| self.invalid(index, &error))?);
+            let batch = batch?;
+            if is_selected(&batch.header) {
+                records.extend(batch.records()?.collect::<Result<Vec<_>, _>>()?);
             }
         }
         Ok(Fetched {
             records,
             next_offset: batches.next_offset(),
-            high_watermark: data.high_watermark,
+            high_watermark: batches.high_watermark,
         })
     }
 
@@ -202,28 +194,26 @@ impl Topic {
         client: &mut Client,
         index: i32,
         offset: i64,
-        only_committed: bool,
-    ) -> Result<PartitionData, ClientError> {
-        let offsets = [(index, offset)].into_iter();
-        let mut request = fetch_request(&self.metadata, offsets, FETCH_BYTES, FETCH_BYTES);
-        request.isolation_level = only_committed.into();
-        let response = client.call_broker(self.leader(index)?, &request).await?;
-
-        let what = format!("reading {} partition {index}", self.name);
-        ClientError::check(&what, response.error_code, None)?;
-        let mut partitions = response.responses.into_iter().flat_map(|it| it.partitions);
-        let data = partitions.next().unwrap_or_default();
-        ClientError::check(&what, data.error_code, None)?;
-        // A quota or a read from the object store can leave a response empty.
-        let is_empty = data
-            .records
-            .clone()
-            .is_none_or(|it| it.into_bytes().is_empty());
-        if is_empty && offset < data.high_watermark {
-            let message = format!("no records at offset {offset}; try again");
-            ClientError::check(&what, ErrorCode::OFFSET_NOT_AVAILABLE, Some(&message))?;
+        reads_committed: bool,
+    ) -> Result<PartitionReader, ClientError> {
+        self.leader(index)?;
+        let options = FetchOptions {
+            max_bytes: FETCH_BYTES,
+            partition_bytes: FETCH_BYTES,
+            max_wait: Duration::ZERO,
+            reads_committed,
+        };
+        let topics = vec![(&self.metadata, [(index, offset)].into())];
+        match fetch(client, topics, options).await?.pop() {
+            Some(Err(failed)) => Err(failed.error),
+            Some(Ok(it)) if it.bytes > 0 || offset >= it.high_watermark => Ok(it),
+            // A quota or a read from the object store can leave a response empty.
+            _ => Err(ClientError::Refused {
+                what: format!("reading {} partition {index}", self.name),
+                code: ErrorCode::OFFSET_NOT_AVAILABLE,
+                message: Some(format!("no records at offset {offset}; try again")),
+            }),
         }
-        Ok(data)
     }
 
     /// Makes one attempt to append a batch.

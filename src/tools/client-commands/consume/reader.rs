@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use ottla_admin_client::group_offsets::committed;
 use ottla_admin_client::record_filter::RecordFilter;
 use ottla_cli_common::connect::Failure;
@@ -11,16 +10,8 @@ use ottla_cli_common::notice;
 use ottla_cli_common::output::stream::ignore_closed;
 use ottla_cli_common::position::Position;
 use ottla_cli_common::value::shown;
-use ottla_client::aborted::AbortedBatchFilter;
-use ottla_client::{
-    Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request, group_by_leader,
-};
-use ottla_protocol::batch::BatchHeader;
-use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::fetch::PartitionData;
-use ottla_protocol::messages::{FetchRequest, FetchResponse};
-use ottla_protocol::record::read_records;
-use ottla_protocol::value::Records;
+use ottla_client::reader::{FetchError, FetchOptions, FetchedBatch, PartitionReader, fetch};
+use ottla_client::{Client, ClientError, OffsetSpec, RETRY_PAUSE};
 use tokio::time::{Duration, Instant, sleep};
 
 use super::args::Args;
@@ -32,13 +23,6 @@ use super::topics::{PartitionKey, Topics, by_topic};
 
 /// How long the broker may hold a fetch while no records are available.
 const MAX_WAIT: Duration = Duration::from_millis(500);
-/// The maximum size of a fetch response. A larger batch is still returned in full.
-const FETCH_BYTES: i32 = 16 << 20;
-/// The maximum number of bytes fetched from one partition. A larger batch is still returned in
-/// full.
-const PARTITION_BYTES: i32 = 1 << 20;
-/// The maximum decompressed size of one batch.
-const BATCH_MAX_BYTES: usize = 256 << 20;
 /// How often patterns are matched against the topics of the cluster.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -61,7 +45,7 @@ pub(super) struct Reader<'a> {
     cursors: BTreeMap<PartitionKey, Cursor>,
     /// Whether a reader without a group has looked up its start offsets.
     has_started: bool,
-    left: u64,
+    remaining: u64,
     decoder: Decoder,
     filter: RecordFilter,
     has_skipped: bool,
@@ -88,7 +72,7 @@ impl<'a> Reader<'a> {
             subscribed: Vec::new(),
             cursors: BTreeMap::new(),
             has_started: false,
-            left: args.num.unwrap_or(u64::MAX),
+            remaining: args.num.unwrap_or(u64::MAX),
             decoder,
             filter,
             has_skipped: false,
@@ -168,25 +152,24 @@ impl<'a> Reader<'a> {
     }
 
     async fn read(&mut self) -> Result<(), Failure> {
-        let mut in_trouble_since = None;
+        let mut failing_since = None;
         loop {
-            let trouble = match self.poll_once().await {
-                Ok(trouble) => trouble,
+            let retriable = match self.poll_once().await {
+                Ok(retriable) => retriable,
                 Err(Failure::Client(error)) if error.is_retriable() => Some(error),
                 Err(failure) => return Err(failure),
             };
             let at_end = self.cursors.values().all(|cursor| cursor.at_end);
-            if self.left == 0 || (self.args.exit_at_end && at_end && trouble.is_none()) {
+            if self.remaining == 0 || (self.args.exit_at_end && at_end && retriable.is_none()) {
                 return Ok(());
             }
 
-            let Some(trouble) = trouble else {
-                in_trouble_since = None;
+            let Some(retriable) = retriable else {
+                failing_since = None;
                 continue;
             };
-            if in_trouble_since.get_or_insert_with(Instant::now).elapsed() >= self.client.timeout()
-            {
-                return Err(trouble.into());
+            if failing_since.get_or_insert_with(Instant::now).elapsed() >= self.client.timeout() {
+                return Err(retriable.into());
             }
             sleep(RETRY_PAUSE).await;
             match self.refresh_topics().await {
@@ -227,9 +210,9 @@ impl<'a> Reader<'a> {
             sleep(MAX_WAIT).await;
         }
 
-        let trouble = self.fetch_once().await?;
+        let retriable = self.fetch_once().await?;
         self.print(0).await?;
-        Ok(trouble)
+        Ok(retriable)
     }
 
     /// Joins the group and seeks to the committed offsets of the assigned partitions.
@@ -248,16 +231,19 @@ impl<'a> Reader<'a> {
         self.cursors.clear();
 
         self.subscribed = self.topics.partitions();
-        let mine = member.join(&mut self.client, &self.topics.names()).await?;
+        let assigned = member.join(&mut self.client, &self.topics.names()).await?;
         // The leader may have assigned partitions that were added after the last refresh.
         self.topics
             .refresh(&mut self.client, Position::Start)
             .await?;
-        let mine: Vec<_> = mine
+        let assigned: Vec<_> = assigned
             .iter()
             .filter_map(|it| self.topics.key_of(it))
             .collect();
-        let mut offsets = self.topics.start_offsets(&mut self.client, &mine).await?;
+        let mut offsets = self
+            .topics
+            .start_offsets(&mut self.client, &assigned)
+            .await?;
         for (partition, offset) in committed(&mut self.client, member.group()).await? {
             if let Some(key) = self.topics.key_of(&partition) {
                 offsets.entry(key).and_modify(|start| *start = offset);
@@ -290,12 +276,12 @@ impl<'a> Reader<'a> {
             return Ok(());
         };
         self.out.stop();
-        let until = Instant::now() + self.client.timeout();
+        let deadline = Instant::now() + self.client.timeout();
         loop {
-            let had_share = member.has_assignment();
+            let had_assignment = member.has_assignment();
             let printed = self.topics.named(self.out.printed());
             let committed = member.commit(&mut self.client, &printed).await;
-            if had_share && !member.has_assignment() {
+            if had_assignment && !member.has_assignment() {
                 let group = member.group();
                 let group = shown(group);
                 notice!(
@@ -303,27 +289,29 @@ impl<'a> Reader<'a> {
                      printed will be consumed again"
                 );
             }
-            let parted = match committed {
+            let outcome = match committed {
                 Ok(()) => member.leave(&mut self.client).await.map_err(Failure::from),
                 Err(failure) => Err(failure),
             };
-            match parted {
-                Err(Failure::Client(error)) if error.is_retriable() && Instant::now() < until => {
+            match outcome {
+                Err(Failure::Client(error))
+                    if error.is_retriable() && Instant::now() < deadline =>
+                {
                     sleep(RETRY_PAUSE).await
                 }
-                parted => return parted,
+                outcome => return outcome,
             }
         }
     }
 
-    /// Passes the buffer to the writer thread and waits until at most `but` bytes remain to be
+    /// Passes the buffer to the writer thread and waits until at most `pending_max` bytes remain to be
     /// written, sending heartbeats while waiting.
-    async fn print(&mut self, but: usize) -> Result<(), Failure> {
+    async fn print(&mut self, pending_max: usize) -> Result<(), Failure> {
         self.out.submit_buffer();
         loop {
             tokio::select! {
                 biased;
-                written = self.out.written(but) => return written.map_err(Failure::stdout),
+                written = self.out.written(pending_max) => return written.map_err(Failure::stdout),
                 () = sleep(HEARTBEAT) => {}
             }
             self.maintain_membership().await?;
@@ -332,154 +320,71 @@ impl<'a> Reader<'a> {
 
     /// Fetches once from each leader. Returns `Ok(Some(_))` for a retriable error.
     async fn fetch_once(&mut self) -> Result<Option<ClientError>, Failure> {
-        let requests = self.requests()?.into_iter().collect();
-        let patience = self.client.timeout() + MAX_WAIT;
-        let mut trouble = None;
-        for (leader, response) in self.client.call_each(requests, patience).await {
-            let accepted = match response {
-                Ok(response) => self.accept(leader, response).await,
-                Err(error) => Err(error.into()),
-            };
-            match accepted {
-                Err(Failure::Client(error)) if error.is_retriable() => trouble = Some(error),
-                accepted => accepted?,
-            }
-        }
-        Ok(trouble)
-    }
-
-    /// Returns one request for each leader.
-    fn requests(&self) -> Result<BTreeMap<i32, FetchRequest>, ClientError> {
-        let empty = || FetchRequest {
-            max_wait_ms: i32::try_from(MAX_WAIT.as_millis()).expect("MAX_WAIT fits in an i32"),
-            isolation_level: self.args.read_committed.into(),
-            min_bytes: 1,
-            max_bytes: FETCH_BYTES,
-            ..FetchRequest::default()
+        let options = FetchOptions {
+            max_bytes: 16 << 20,
+            partition_bytes: 1 << 20,
+            max_wait: MAX_WAIT,
+            reads_committed: self.args.read_committed,
         };
-        let mut requests = BTreeMap::new();
-        for (topic, partitions) in by_topic(self.cursors.keys().copied()) {
-            let metadata = &self.topics[topic].metadata;
-            for (leader, partitions) in group_by_leader(metadata, &partitions)? {
-                let offsets = partitions
-                    .into_iter()
-                    .map(|index| (index, self.cursors[&(topic, index)].next));
-                let part = fetch_request(metadata, offsets, FETCH_BYTES, PARTITION_BYTES);
-                requests
-                    .entry(leader)
-                    .or_insert_with(empty)
-                    .topics
-                    .extend(part.topics);
-            }
-        }
-        Ok(requests)
-    }
-
-    async fn accept(&mut self, leader: i32, response: FetchResponse) -> Result<(), Failure> {
-        if response.error_code.is_error() {
-            return Err(self
-                .client
-                .broker(leader)
-                .await?
-                .refused("Fetch", response.error_code, None)
-                .into());
-        }
-        let mut trouble = Ok(());
-        for fetched in response.responses {
-            let Some(topic) = self.topics.number_of(&fetched) else {
-                continue;
+        let cursors = self.cursors.iter();
+        let topics = by_topic(cursors.map(|((topic, index), it)| (*topic, (*index, it.next))))
+            .into_iter()
+            .map(|(topic, offsets)| (&self.topics[topic].metadata, BTreeMap::from_iter(offsets)));
+        let mut fetched = fetch(&mut self.client, topics.collect(), options).await?;
+        // The readable partitions are printed before an error ends the command.
+        fetched.sort_by_key(Result::is_err);
+        let mut retriable = None;
+        for fetched in fetched {
+            let printed = match fetched {
+                Ok(partition) => self.format(partition).await,
+                Err(failed) => Err(self.with_log_bounds(failed).await?.into()),
             };
-            for mut data in fetched.partitions {
-                if data.error_code.is_error() {
-                    trouble = Err(self.fetch_error(leader, topic, &data).await?);
-                    continue;
-                }
-                let records = data
-                    .records
-                    .take()
-                    .map(Records::into_bytes)
-                    .unwrap_or_default();
-                self.format(topic, &data, records).await?;
+            match printed {
+                Err(Failure::Client(error)) if error.is_retriable() => retriable = Some(error),
+                printed => printed?,
             }
         }
-        trouble
+        Ok(retriable)
     }
 
-    async fn fetch_error(
+    /// Adds the valid offsets to the error for an offset that is out of range.
+    async fn with_log_bounds(
         &mut self,
-        leader: i32,
-        topic: usize,
-        data: &PartitionData,
-    ) -> Result<Failure, Failure> {
-        let index = data.partition_index;
-        let key = (topic, index);
-        let offset = self.cursors.get(&key).map_or(-1, |cursor| cursor.next);
-        let what = format!(
-            "Fetch of partition {index} of topic {} at offset {offset}",
-            self.topics[topic].name
-        );
-        // Kafka clients retry CORRUPT_MESSAGE, but the corruption is on the broker's disk, so
-        // retrying would never end.
-        if data.error_code == ErrorCode::CORRUPT_MESSAGE {
-            return Ok(Failure::Data {
-                what,
-                problem: "the broker's log is corrupt at this offset".to_owned(),
-            });
-        }
-
-        let mut bounds = None;
-        if data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
-            let start = self
-                .client
-                .list_offsets(&self.topics[topic].metadata, &[index], OffsetSpec::Start)
-                .await?[&index]
-                .offset;
-            let end = self
-                .client
-                .list_offsets(&self.topics[topic].metadata, &[index], OffsetSpec::End)
-                .await?[&index]
-                .offset;
-            bounds = Some(format!(
+        mut failed: Box<FetchError>,
+    ) -> Result<Box<FetchError>, ClientError> {
+        if let Some((topic, index)) = failed.out_of_range().map(|it| self.topics.key_at(it))
+            && let ClientError::Refused { message, .. } = &mut failed.error
+        {
+            let (client, topic) = (&mut self.client, &self.topics[topic].metadata);
+            let start = client
+                .list_offsets(topic, &[index], OffsetSpec::Start)
+                .await?;
+            let end = client
+                .list_offsets(topic, &[index], OffsetSpec::End)
+                .await?;
+            let [start, end] = [start, end].map(|it| it[&index].offset);
+            *message = Some(format!(
                 "the partition begins at offset {start} and ends before {end}"
             ));
         }
-        Ok(self
-            .client
-            .broker(leader)
-            .await?
-            .refused(&what, data.error_code, bounds.as_deref())
-            .into())
+        Ok(failed)
     }
 
-    async fn format(
-        &mut self,
-        topic: usize,
-        data: &PartitionData,
-        records: Bytes,
-    ) -> Result<(), Failure> {
-        let key = (topic, data.partition_index);
-        let Some(cursor) = self.cursors.get(&key) else {
-            return Ok(());
-        };
-        let mut batches = Batches::new(records, cursor.next);
-        let mut aborted =
-            AbortedBatchFilter::new(data.aborted_transactions.clone().unwrap_or_default());
-        for next in batches.by_ref() {
-            let (header, batch) = next.map_err(|error| self.data_error(key, &error))?;
-            if !aborted.should_skip(&header) {
-                self.format_batch(topic, data, &header, &batch).await?;
-            }
-            if self.left == 0 {
+    async fn format(&mut self, mut partition: PartitionReader) -> Result<(), Failure> {
+        let key = self.topics.key_at(&partition.position);
+        while let Some(batch) = partition.next() {
+            self.format_batch(key, &partition, &batch?).await?;
+            if self.remaining == 0 {
                 return Ok(());
             }
         }
 
-        let cursor = self.cursors.get_mut(&key).expect("looked up above");
-        cursor.next = batches.next_offset();
+        let cursor = self.cursors.get_mut(&key).expect("it was fetched");
+        cursor.next = partition.next_offset();
         let end = if self.args.read_committed {
-            data.last_stable_offset
+            partition.last_stable
         } else {
-            data.high_watermark
+            partition.high_watermark
         };
         cursor.at_end = cursor.next >= end;
         self.out.mark(key, cursor.next);
@@ -488,22 +393,16 @@ impl<'a> Reader<'a> {
 
     async fn format_batch(
         &mut self,
-        topic: usize,
-        data: &PartitionData,
-        header: &BatchHeader,
-        batch: &Bytes,
+        key: PartitionKey,
+        partition: &PartitionReader,
+        batch: &FetchedBatch,
     ) -> Result<(), Failure> {
-        let index = data.partition_index;
-        let key = (topic, index);
-        let wanted = self.cursors[&key].next;
-        let records =
-            read_records(batch, BATCH_MAX_BYTES).map_err(|error| self.data_error(key, &error))?;
-        for record in records {
-            let record = record.map_err(|error| self.data_error(key, &error))?;
-            // The batch may start before the requested offset.
-            if record.offset < wanted || self.left == 0 {
-                continue;
+        let (topic, index) = key;
+        for record in batch.records()? {
+            if self.remaining == 0 {
+                break;
             }
+            let record = record?;
             let name = self.topics[topic].name.as_str();
             let decoded = self
                 .decoder
@@ -516,30 +415,23 @@ impl<'a> Reader<'a> {
             let printed = RecordContext {
                 topic: name,
                 partition: index,
-                batch: header,
+                batch: &batch.header,
                 record: &record,
                 decoded: &decoded,
-                log_start: data.log_start_offset,
-                last_stable: data.last_stable_offset,
-                high_watermark: data.high_watermark,
+                log_start: partition.log_start,
+                last_stable: partition.last_stable,
+                high_watermark: partition.high_watermark,
             };
             self.template
                 .print(self.out.buffer(), &printed)
                 .map_err(Failure::stdout)?;
-            self.left -= 1;
-            self.cursors.get_mut(&key).expect("looked up above").next = record.offset + 1;
+            self.remaining -= 1;
+            self.cursors.get_mut(&key).expect("it was fetched").next = record.offset + 1;
             self.out.mark(key, record.offset + 1);
             if self.out.is_full() {
                 self.print(CHUNK_BYTES).await?;
             }
         }
         Ok(())
-    }
-
-    fn data_error(&self, (topic, partition): PartitionKey, problem: &impl ToString) -> Failure {
-        Failure::Data {
-            what: format!("partition {partition} of topic {}", self.topics[topic].name),
-            problem: problem.to_string(),
-        }
     }
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use ottla_admin_client::cluster_status::topic_names;
 use ottla_admin_client::group_offsets::Partition;
 use ottla_cli_common::position::Position;
+use ottla_client::reader::FetchPosition;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::fetch::FetchableTopicResponse;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 
 use super::selection::Selection;
@@ -194,13 +194,9 @@ impl Topics {
         offsets.iter().filter_map(named).collect()
     }
 
-    /// Returns the number of a fetched topic. Depending on the version, Fetch returns its name or id.
-    pub(super) fn number_of(&self, fetched: &FetchableTopicResponse) -> Option<usize> {
-        self.numbers.get(&*fetched.topic).copied().or_else(|| {
-            let mut all = self.by_number.iter();
-            all.find(|(_, it)| it.metadata.topic_id == fetched.topic_id)
-                .map(|(number, _)| *number)
-        })
+    /// Returns the key of a partition that has just been fetched.
+    pub(super) fn key_at(&self, position: &FetchPosition) -> PartitionKey {
+        (self.numbers[&*position.topic], position.partition)
     }
 }
 

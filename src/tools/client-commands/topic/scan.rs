@@ -4,29 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use ottla_cli_common::connect::Failure;
-use ottla_client::aborted::AbortedBatchFilter;
-use ottla_client::{
-    Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request, group_by_leader,
-};
+use ottla_client::reader::{FetchOptions, PartitionReader, fetch};
+use ottla_client::{Client, OffsetSpec, RETRY_PAUSE};
 use ottla_protocol::batch::BatchHeader;
-use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::FetchRequest;
-use ottla_protocol::messages::fetch::PartitionData;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
-use ottla_protocol::record::{Record, read_records};
-use ottla_protocol::value::Records;
-use tokio::time::{Instant, sleep};
+use ottla_protocol::record::Record;
+use tokio::time::{Duration, Instant, sleep};
 
 use super::retry::retry_step;
 use crate::progress::Progress;
 
-/// The maximum size of a fetch response. A larger batch is still returned in full.
-const FETCH_BYTES: i32 = 16 << 20;
-/// The maximum number of bytes fetched from one partition. A larger batch is still returned in
-/// full.
-const PARTITION_BYTES: i32 = 1 << 20;
-/// The maximum decompressed size of one batch.
-const BATCH_MAX_BYTES: usize = 256 << 20;
+const FETCH: FetchOptions = FetchOptions {
+    max_bytes: 16 << 20,
+    partition_bytes: 1 << 20,
+    max_wait: Duration::from_millis(100),
+    reads_committed: true,
+};
 
 /// An offset range for each partition.
 pub(crate) type Ranges = BTreeMap<i32, Range<i64>>;
@@ -83,9 +76,9 @@ pub(crate) struct Scan<'a> {
     name: String,
     topic: MetadataResponseTopic,
     progress: &'a Progress,
-    left: Ranges,
+    remaining: Ranges,
     /// The partitions from which at least one batch has been read.
-    begun: BTreeSet<i32>,
+    started: BTreeSet<i32>,
     has_gaps: bool,
     advanced_at: Instant,
 }
@@ -94,13 +87,13 @@ impl<'a> Scan<'a> {
     /// Creates a scan of `topic` that advances `progress` by one for each offset.
     pub(crate) fn new(topic: MetadataResponseTopic, progress: &'a Progress) -> Self {
         let name = topic.name.as_deref().unwrap_or_default().to_owned();
-        let (left, begun) = (Ranges::new(), BTreeSet::new());
+        let (remaining, started) = (Ranges::new(), BTreeSet::new());
         Self {
             name,
             topic,
             progress,
-            left,
-            begun,
+            remaining,
+            started,
             has_gaps: false,
             advanced_at: Instant::now(),
         }
@@ -110,21 +103,21 @@ impl<'a> Scan<'a> {
     pub(crate) async fn read(
         &mut self,
         client: &mut Client,
-        of: Ranges,
-        take: &mut impl RecordSink,
+        ranges: Ranges,
+        sink: &mut impl RecordSink,
     ) -> Result<bool, Failure> {
-        (self.left, self.has_gaps, self.advanced_at) = (of, false, Instant::now());
+        (self.remaining, self.has_gaps, self.advanced_at) = (ranges, false, Instant::now());
         loop {
-            self.left.retain(|_, range| !range.is_empty());
+            self.remaining.retain(|_, range| !range.is_empty());
             let Some((partition, next)) = self
-                .left
+                .remaining
                 .first_key_value()
                 .map(|(index, range)| (*index, range.start))
             else {
                 return Ok(self.has_gaps);
             };
             let before = self.advanced_at;
-            let trouble = match self.fetch(client, take).await {
+            let failure = match self.fetch(client, sink).await {
                 Ok(()) if self.advanced_at != before => continue,
                 Ok(()) => self.data_error(
                     partition,
@@ -136,7 +129,7 @@ impl<'a> Scan<'a> {
 
             // Allow twice the timeout, so that a request that timed out is retried.
             if self.advanced_at.elapsed() >= 2 * client.timeout() {
-                return Err(trouble);
+                return Err(failure);
             }
             sleep(RETRY_PAUSE).await;
             let topic = client.topic(&self.name, false).await?;
@@ -154,131 +147,78 @@ impl<'a> Scan<'a> {
     async fn fetch(
         &mut self,
         client: &mut Client,
-        take: &mut impl RecordSink,
+        sink: &mut impl RecordSink,
     ) -> Result<(), Failure> {
-        let leaders = group_by_leader(&self.topic, &self.left.keys().copied().collect::<Vec<_>>())?;
-        let requests = leaders
-            .into_iter()
-            .map(|(leader, partitions)| (leader, self.request(&partitions)))
-            .collect();
-        let timeout = client.timeout();
-        for (_, response) in client.call_each(requests, timeout).await {
-            let response = response?;
-            ClientError::check(
-                &format!("Fetch of topic {}", self.name),
-                response.error_code,
-                None,
-            )?;
-            for data in response
-                .responses
-                .into_iter()
-                .flat_map(|topic| topic.partitions)
-            {
-                let index = data.partition_index;
-                let Some(range) = self.left.get(&index).cloned() else {
-                    continue;
-                };
-                let next = match data.error_code {
-                    ErrorCode::OFFSET_OUT_OF_RANGE => {
-                        self.new_start(client, index, range.start).await?
-                    }
-                    // Kafka clients retry CORRUPT_MESSAGE, but the corruption is on the broker's
-                    // disk, so retrying would never end.
-                    ErrorCode::CORRUPT_MESSAGE => {
-                        return Err(self.data_error(
-                            index,
-                            &format!("the broker's log is corrupt at offset {}", range.start),
-                        ));
-                    }
-                    code => {
-                        ClientError::check(
-                            &format!("Fetch of partition {index} of topic {}", self.name),
-                            code,
-                            None,
-                        )?;
-                        self.deliver_records(data, &range, take)?
-                    }
-                };
-                if next > range.start {
-                    self.progress
-                        .advance(distance(range.start, next.min(range.end)));
-                    self.left.insert(index, next..range.end);
-                    self.advanced_at = Instant::now();
-                }
+        let offsets = self.remaining.iter().map(|(index, it)| (*index, it.start));
+        for fetched in fetch(client, vec![(&self.topic, offsets.collect())], FETCH).await? {
+            let (index, next) = match fetched {
+                Ok(it) => (it.position.partition, self.deliver_records(it, sink)?),
+                Err(failed) => match failed.out_of_range() {
+                    Some(it) => (
+                        it.partition,
+                        self.new_start(client, it.partition, it.offset).await?,
+                    ),
+                    None => return Err(failed.into()),
+                },
+            };
+            let Range { start, end } = self.remaining[&index];
+            if next > start {
+                self.progress.advance(distance(start, next.min(end)));
+                self.remaining.insert(index, next..end);
+                self.advanced_at = Instant::now();
             }
         }
         Ok(())
     }
 
-    fn request(&self, partitions: &[i32]) -> FetchRequest {
-        let offsets = partitions
-            .iter()
-            .map(|index| (*index, self.left[index].start));
-        let request = fetch_request(&self.topic, offsets, FETCH_BYTES, PARTITION_BYTES);
-        FetchRequest {
-            max_wait_ms: 100,
-            isolation_level: 1,
-            min_bytes: 1,
-            ..request
-        }
-    }
-
-    /// Returns the partition's new log start offset after retention has deleted `wanted`. Fails if
+    /// Returns the partition's new log start offset after retention has deleted `offset`. Fails if
     /// part of the partition was already read, because skipping ahead would leave a gap.
     async fn new_start(
         &self,
         client: &mut Client,
         index: i32,
-        wanted: i64,
+        offset: i64,
     ) -> Result<i64, Failure> {
         let start = client
             .list_offsets(&self.topic, &[index], OffsetSpec::Start)
             .await?[&index]
             .offset;
-        if self.begun.contains(&index) || start <= wanted {
+        if self.started.contains(&index) || start <= offset {
             let problem = format!(
-                "offset {wanted} was deleted before it was read: raise the retention and try again"
+                "offset {offset} was deleted before it was read: raise the retention and try again"
             );
             return Err(self.data_error(index, &problem));
         }
-        let (name, last) = (&self.name, start.min(self.left[&index].end) - 1);
-        let gone = format!("offsets {wanted} to {last} of partition {index} of topic {name}");
+        let (name, last) = (&self.name, start.min(self.remaining[&index].end) - 1);
+        let deleted = format!("offsets {offset} to {last} of partition {index} of topic {name}");
         self.progress.note(&format!(
-            "{gone} were deleted before they were read, and are skipped"
+            "{deleted} were deleted before they were read, and are skipped"
         ));
         Ok(start)
     }
 
-    /// Passes the fetched records of one partition to `take`, and returns the next offset to fetch.
+    /// Passes the fetched records of one partition to `sink`, and returns the next offset to fetch.
     fn deliver_records(
         &mut self,
-        data: PartitionData,
-        range: &Range<i64>,
-        take: &mut impl RecordSink,
+        partition: PartitionReader,
+        sink: &mut impl RecordSink,
     ) -> Result<i64, Failure> {
-        let index = data.partition_index;
-        let mut aborted = AbortedBatchFilter::new(data.aborted_transactions.unwrap_or_default());
-        let mut next = range.start;
-        for batch in Batches::new(
-            data.records.map(Records::into_bytes).unwrap_or_default(),
-            next,
-        ) {
-            let (header, batch) = batch.map_err(|error| self.data_error(index, &error))?;
-            self.begun.insert(index);
+        let index = partition.position.partition;
+        let (mut next, end) = (partition.position.offset, self.remaining[&index].end);
+        for batch in partition {
+            let batch = batch?;
+            let header = &batch.header;
+            self.started.insert(index);
             self.has_gaps |=
                 header.base_offset > next || header.record_count <= header.last_offset_delta;
             next = header.next_offset();
-            if !aborted.should_skip(&header) && header.record_count > 0 {
-                for record in read_records(&batch, BATCH_MAX_BYTES)
-                    .map_err(|error| self.data_error(index, &error))?
-                {
-                    let record = record.map_err(|error| self.data_error(index, &error))?;
-                    if range.contains(&record.offset) {
-                        take(index, &header, record)?;
-                    }
+            for record in batch.records()? {
+                let record = record?;
+                if record.offset < end {
+                    sink(index, header, record)?;
                 }
             }
-            if next >= range.end {
+            if next >= end {
                 break;
             }
         }

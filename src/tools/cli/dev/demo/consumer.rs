@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use ottla_admin_client::group_offsets::committed;
 use ottla_cli_common::connect::Failure;
-use ottla_client::{Batches, Client, ClientError, OffsetSpec, fetch_request, group_by_leader};
-use ottla_protocol::error_code::ErrorCode;
+use ottla_client::reader::{FetchOptions, fetch};
+use ottla_client::{Client, ClientError, OffsetSpec};
 use ottla_protocol::messages::consumer_group_heartbeat::TopicPartitions;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, OffsetCommitRequest};
-use ottla_protocol::value::Records;
 use tokio::time::{Instant, sleep};
 
 use super::catalog::GroupMember;
@@ -22,7 +21,12 @@ use super::target::DemoTarget;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const REBALANCE_TIMEOUT_MS: i32 = 30_000;
-const FETCH_BYTES: i32 = 1 << 20;
+const FETCH: FetchOptions = FetchOptions {
+    max_bytes: 1 << 20,
+    partition_bytes: 1 << 20,
+    max_wait: Duration::ZERO,
+    reads_committed: false,
+};
 
 /// The next offset of each partition.
 type Offsets = BTreeMap<i32, i64>;
@@ -116,30 +120,23 @@ impl Consumer<'_> {
     }
 
     async fn fetch(&mut self) -> Result<(), ClientError> {
-        let partitions: Vec<i32> = self.positions.keys().copied().collect();
-        for (leader, partitions) in group_by_leader(&self.topic, &partitions)? {
-            let offsets = partitions.iter().map(|it| (*it, self.positions[it]));
-            let request = fetch_request(&self.topic, offsets, FETCH_BYTES, FETCH_BYTES);
-            let response = self.client.call_broker(leader, &request).await?;
-            ClientError::check("Fetch", response.error_code, None)?;
-
-            for data in response.responses.into_iter().flat_map(|it| it.partitions) {
-                let index = data.partition_index;
-                if data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
-                    let starts =
-                        self.client
-                            .list_offsets(&self.topic, &partitions, OffsetSpec::Start);
-                    let start = starts.await?.get(&index).map_or(0, |it| it.offset);
-                    self.positions.insert(index, start);
-                    continue;
+        let (client, topic) = (&mut self.client, &self.topic);
+        for fetched in fetch(client, vec![(topic, self.positions.clone())], FETCH).await? {
+            let (index, next) = match fetched {
+                Ok(mut batches) => {
+                    batches.by_ref().for_each(drop);
+                    (batches.position.partition, batches.next_offset())
                 }
-                ClientError::check("Fetch", data.error_code, None)?;
-                if let Some(position) = self.positions.get_mut(&index) {
-                    let records = data.records.map(Records::into_bytes).unwrap_or_default();
-                    let last = Batches::new(records, *position).flatten().last();
-                    *position = last.map_or(*position, |(header, _)| header.next_offset());
+                Err(failed) => {
+                    let index = failed.out_of_range().map(|it| it.partition);
+                    let index = index.ok_or(failed.error)?;
+                    let starts = client
+                        .list_offsets(topic, &[index], OffsetSpec::Start)
+                        .await?;
+                    (index, starts[&index].offset)
                 }
-            }
+            };
+            self.positions.insert(index, next);
         }
         let due = Instant::now() + self.member.delay;
         self.uncommitted.push_back((due, self.positions.clone()));

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 
+use ottla_client::reader::FetchedBatch;
 use ottla_protocol::record::Record;
 
-use crate::link::reader::{Batch, Reader, Verdict};
+use crate::link::reader::{Reader, Verdict, all_records};
 
 const SIDES: [&str; 2] = ["source", "mirror"];
 /// The bytes before this position are the base offset, the length and the leader epoch.
@@ -39,7 +40,7 @@ pub(super) async fn batches([mut source, mut mirror]: [Reader<'_>; 2]) -> Result
         let (theirs, ours) = (source.next_batch().await?, mirror.next_batch().await?);
         let [offset, our_offset] = [&theirs, &ours].map(|it| {
             it.as_ref()
-                .map_or(i64::MAX, |it: &Batch| it.header.base_offset)
+                .map_or(i64::MAX, |it: &FetchedBatch| it.header.base_offset)
         });
         if offset != our_offset {
             return Err(only_in(
@@ -51,9 +52,8 @@ pub(super) async fn batches([mut source, mut mirror]: [Reader<'_>; 2]) -> Result
             return Ok(());
         };
         if theirs.bytes[AFTER_EPOCH..] != ours.bytes[AFTER_EPOCH..] {
-            theirs
-                .records()?
-                .zip(ours.records()?)
+            all_records(&theirs)?
+                .zip(all_records(&ours)?)
                 .try_for_each(|(theirs, ours)| check_equal(&theirs?, &ours?))?;
             return Err(Verdict::Different(format!(
                 "the batches at offset {offset} differ"
