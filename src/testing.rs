@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use ottla_base::clock::SystemClock;
 use ottla_base::flaws::Flaws;
+use ottla_base::platform;
 use ottla_broker::{Broker, Env, Tuning};
 use ottla_config::{Config, Sources};
 use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
@@ -150,13 +151,19 @@ fn run(
 }
 
 async fn start_brokers(count: u8, config: &str, data: &Path) -> Result<Vec<Broker>, Cause> {
-    let reserved = (0..count)
+    let mut reserved = (0..count)
         .map(|_| reserve_port())
         .collect::<Result<Vec<_>, _>>()?;
     let seeds = reserved
         .iter()
         .map(|socket| Ok(socket.local_addr()?.to_string()))
         .collect::<Result<Vec<_>, Cause>>()?;
+    if platform::is_portable() {
+        // Only Linux lets a broker bind a reserved port.
+        reserved.clear();
+        // A shell on macOS allows only 256 files.
+        drop(platform::raise_descriptor_limit());
+    }
 
     // A broker's start returns only once the cluster has formed, so all brokers start at once.
     let mut starting = JoinSet::new();

@@ -34,14 +34,22 @@ impl Dev {
     pub fn start(number: u16, arguments: &[&str]) -> Self {
         let home = tempfile::tempdir().unwrap();
         fs::create_dir(home.path().join("tmp")).unwrap();
-        Self::start_in(home, number, arguments)
+        Self::start_in(home, number, arguments, false)
     }
 
-    fn start_in(home: tempfile::TempDir, number: u16, arguments: &[&str]) -> Self {
+    fn start_in(
+        home: tempfile::TempDir,
+        number: u16,
+        arguments: &[&str],
+        is_portable: bool,
+    ) -> Self {
         // Another process may bind a port before the broker does. In that case, retry with other
         // ports.
         for port in free_ports(number).take(10) {
-            let mut process = command(&home, number, port, arguments).spawn().unwrap();
+            let mut process = command(&home, number, port, arguments)
+                .envs(is_portable.then_some(("OTTLA_TEST_PORTABLE", "1")))
+                .spawn()
+                .unwrap();
             let said = lines(process.stdout.take().unwrap());
             let (mut pids, mut logs) = (Vec::new(), PathBuf::new());
             while let Ok(line) = said.recv_timeout(PATIENCE) {
@@ -483,7 +491,7 @@ fn one_of_several_clusters_is_chosen_by_port_and_a_killed_one_leaves_nothing_to_
     let mut dev = Dev::start(2, &[]);
     let home = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(dev.home.path().join("tmp"), home.path().join("tmp")).unwrap();
-    let mut other = Dev::start_in(home, 1, &[]);
+    let mut other = Dev::start_in(home, 1, &[], false);
 
     let ambiguous = dev.try_control("kill 1");
     let choice = format!("--port {}", other.port);
@@ -501,6 +509,25 @@ fn one_of_several_clusters_is_chosen_by_port_and_a_killed_one_leaves_nothing_to_
     dev.control("kill 2");
     assert!(is_running(dev.pids[0]) && !is_running(dev.pids[1]));
     assert_eq!(dev.end(Signal::KILL).code(), None);
+    dev.expect_no_broker();
+}
+
+#[test]
+fn with_the_portable_fallbacks_records_survive_kills_and_brokers_exit_with_the_command() {
+    let home = tempfile::tempdir().unwrap();
+    fs::create_dir(home.path().join("tmp")).unwrap();
+    let mut dev = Dev::start_in(home, 1, &[], true);
+    dev.said(1, &["topic", "create", "t"], "");
+    let mut expected = Vec::new();
+    for action in ["kill 1", "stop 1"] {
+        dev.said(1, &["produce", "t"], &format!("{action}\n"));
+        expected.push(action);
+        dev.control(action);
+        dev.control("start 1");
+        assert_eq!(dev.read(1, "t"), expected);
+    }
+    assert!(dev.broker_log(1).contains("portable fallbacks"));
+    dev.end(Signal::KILL);
     dev.expect_no_broker();
 }
 

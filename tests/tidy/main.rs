@@ -62,7 +62,7 @@ const LOCK_PLACES: &[&str] = &[
     "log/disk/mem_disk/",
 ];
 /// The only files that may use `unsafe`.
-const UNSAFE_PLACES: [&str; 2] = ["log/disk/mmap/map.rs", "log/disk/mmap/writeback.rs"];
+const UNSAFE_PLACES: [&str; 2] = ["log/disk/mmap/map.rs", "base/platform/linux.rs"];
 /// The files of pure crates that start threads, for disk jobs.
 const THREAD_PLACES: [&str; 1] = ["log/disk/mmap/lanes.rs"];
 /// Files that may read the system clock. All others use the runtime's clock, which simulations
@@ -160,6 +160,7 @@ fn the_repository_passes_all_tidy_checks() {
     for source in &sources {
         found.extend(impure_words(source));
         found.extend(unsafe_outside_its_file(source));
+        found.extend(linux_calls(source));
         found.extend(system_clock(source));
         found.extend(system_locks(source));
         found.extend(unbiased_select(source));
@@ -219,6 +220,32 @@ fn comments(text: &str) -> String {
 }
 
 // ---- rules ----
+
+/// Catches the usual Linux-only calls. The `macos` stage of CI finds the others.
+fn linux_calls(source: &Source) -> Vec<String> {
+    let calls = [
+        "fadvise",
+        "fallocate",
+        "syncfs",
+        "sync_file_range",
+        "RDHUP",
+        "os::linux",
+        "target_os",
+    ];
+    let calls = calls
+        .iter()
+        .filter(|_| !source.path.starts_with("base/platform"));
+    calls
+        .flat_map(|call| words(&source.shipped, call))
+        .map(|position| source.at(position, "add this call and a fallback to base/platform"))
+        .collect()
+}
+
+#[test]
+fn a_linux_call_outside_the_platform_module_is_reported() {
+    let count = |path| linux_calls(&Source::new(path, "rustix::fs::syncfs(file);")).len();
+    assert_eq!(["log/disk.rs", "base/platform/linux.rs"].map(count), [1, 0]);
+}
 
 /// Pure crates have no runtime, no clock, no randomness and no threads.
 fn impure_words(source: &Source) -> Vec<String> {

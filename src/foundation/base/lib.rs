@@ -1,9 +1,11 @@
-//! Building blocks that every other crate may use: ids, ordered locks, the clock and planted bugs.
+//! Building blocks that every other crate may use: ids, ordered locks, the clock, system calls
+//! and planted bugs.
 //!
 //! This crate has no async runtime, so the pure crates can depend on it.
 
 pub mod clock;
 pub mod flaws;
 pub mod ids;
+pub mod platform;
 pub mod printable;
 pub mod sync;

@@ -10,7 +10,7 @@ pub mod tls_error;
 use std::collections::HashSet;
 use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
-use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
@@ -20,8 +20,8 @@ use std::{fmt, io};
 pub use accepted::Accepted;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use ottla_base::platform::has_peer_closed;
 use ottla_base::sync::Mutex;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::fcntl_dupfd_cloexec;
 use rustix::process::{Resource, getrlimit};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -233,7 +233,8 @@ impl Network for TokioNetwork {
             // The duplicated descriptor does not keep the connection open, because the writer shuts
             // the socket down when it is dropped.
             let watched = stream.as_fd().try_clone_to_owned().ok();
-            let probe = watched.map(|socket| Box::new(move || has_ended(&socket)) as PeerClosed);
+            let probe = watched
+                .map(|socket| Box::new(move || has_peer_closed(socket.as_fd())) as PeerClosed);
             Ok(Connection {
                 probe,
                 ..split(stream, peer, None)?
@@ -273,23 +274,23 @@ where
     F: Future<Output = io::Result<T>>,
 {
     let mut left = addresses.into_iter();
-    let mut under_way = FuturesUnordered::new();
+    let mut attempts = FuturesUnordered::new();
     let mut failed = io::Error::new(
         io::ErrorKind::InvalidInput,
         "the name does not resolve to any address",
     );
     loop {
         match left.next() {
-            Some(address) => under_way.push(connect(address)),
-            None if under_way.is_empty() => return Err(failed),
+            Some(address) => attempts.push(connect(address)),
+            None if attempts.is_empty() => return Err(failed),
             None => {}
         }
-        let patience = if left.len() > 0 {
+        let delay = if left.len() > 0 {
             CONNECTION_ATTEMPT_DELAY
         } else {
             Duration::MAX
         };
-        match timeout(patience, under_way.next()).await {
+        match timeout(delay, attempts.next()).await {
             Ok(Some(Ok(connected))) => return Ok(connected),
             Ok(Some(Err(error))) => failed = error,
             Ok(None) | Err(_) => {}
@@ -307,13 +308,6 @@ fn with_high_descriptor(stream: TcpStream) -> io::Result<TcpStream> {
     // If no high number is free, keep the original descriptor.
     let high = fcntl_dupfd_cloexec(&socket, lowest).map_or(socket, std::net::TcpStream::from);
     TcpStream::from_std(high)
-}
-
-fn has_ended(socket: &OwnedFd) -> bool {
-    // `RDHUP` reports a peer shutdown even if there is unread data. Errors and hangups are reported
-    // regardless of the flags.
-    let mut looked = [PollFd::new(socket, PollFlags::RDHUP)];
-    poll(&mut looked, Some(&Timespec::default())).is_ok_and(|found| found > 0)
 }
 
 /// The number of ports to try when the OS chooses the port. A port that is free on one address may
@@ -346,10 +340,10 @@ fn bind_once(addresses: &[SocketAddr]) -> io::Result<Option<TokioListener>> {
     let mut bound: Vec<TcpSocket> = Vec::new();
     let mut first: Option<SocketAddr> = None;
     let mut failed = None;
-    for wanted in addresses {
+    for requested in addresses {
         let address = SocketAddr::new(
-            wanted.ip(),
-            first.map_or(wanted.port(), |first| first.port()),
+            requested.ip(),
+            first.map_or(requested.port(), |first| first.port()),
         );
         match bind_to(address) {
             Ok(socket) => {

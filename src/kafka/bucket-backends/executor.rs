@@ -4,7 +4,7 @@
 use std::io;
 
 use ottla_bucket::StoreError;
-use rustix::process::{getpriority_process, setpriority_process};
+use rustix::process::getpriority_process;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinSet;
 
@@ -29,9 +29,9 @@ impl Executor {
             .worker_threads((cores / 2).clamp(1, WORKERS_MAX))
             .max_blocking_threads(BLOCKING_THREADS_MAX)
             .thread_name("ottla-store")
-            // On Linux this affects only the calling thread. If it fails, the priority stays.
+            // If this fails, the priority stays.
             .on_thread_start(move || {
-                let _ = setpriority_process(None, niceness);
+                let _ = ottla_base::platform::set_thread_niceness(niceness);
             })
             .enable_all()
             .build()?;

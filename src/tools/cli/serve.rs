@@ -73,12 +73,11 @@ impl Args {
     }
 }
 
-/// Asks the kernel to kill this process when its parent exits for any reason.
+/// Kills this process when its parent exits for any reason.
 fn exit_with_parent(parent: i32) -> std::io::Result<()> {
-    use rustix::process::{Signal, getppid, set_parent_process_death_signal};
-    set_parent_process_death_signal(Some(Signal::KILL))?;
+    ottla_base::platform::exit_with_parent()?;
     // The parent may have exited before the call above.
-    match getppid() {
+    match rustix::process::getppid() {
         Some(now) if now.as_raw_nonzero().get() == parent => Ok(()),
         _ => Err(std::io::Error::other(
             "that process is not the parent, or has exited",
@@ -148,6 +147,11 @@ fn disk_options(config: &Config) -> MmapOptions {
 
 async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
     let started = Instant::now();
+    if ottla_base::platform::is_portable() {
+        tracing::info!(
+            "using portable fallbacks for Linux's system calls; use Linux in production"
+        );
+    }
     let budget = DescriptorBudget {
         limit: raise_descriptor_limit(),
         has_peers: !config.cluster.seeds.is_empty(),
@@ -331,13 +335,8 @@ fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
 
 /// Raises the soft open-file limit to the hard limit, and returns the resulting limit.
 fn raise_descriptor_limit() -> u64 {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: limit.maximum,
-        maximum: limit.maximum,
-    };
-    if let Err(error) = setrlimit(Resource::Nofile, raised) {
+    use rustix::process::{Resource, getrlimit};
+    if let Err(error) = ottla_base::platform::raise_descriptor_limit() {
         tracing::warn!(%error, "could not raise the limit of open files");
     }
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
@@ -360,8 +359,8 @@ fn fit_connections(configured: u32, budget: DescriptorBudget) -> u32 {
 /// Returns the kernel's boot id. If it cannot be read, returns a random id, so that every start is
 /// treated as following a reboot, which is the safe assumption.
 fn boot_id() -> String {
-    match std::fs::read_to_string("/proc/sys/kernel/random/boot_id") {
-        Ok(id) => id.trim().to_owned(),
+    match ottla_base::platform::boot_id() {
+        Ok(id) => id,
         Err(error) => {
             tracing::warn!(%error, "could not read the kernel's boot id");
             format!("unknown-{:016x}", rand::random::<u64>())

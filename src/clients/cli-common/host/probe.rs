@@ -1,14 +1,14 @@
 //! Measures disk performance with a broker's I/O patterns. The files are unnamed, so the kernel
 //! removes them however the process exits.
 
-use std::fs::{self, File};
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
+use ottla_base::platform::{self, create_unnamed_file};
 use rand::RngCore as _;
-use rustix::fs::{Advice, FallocateFlags, Mode, OFlags};
 
 use super::units::in_units;
 use super::volume::Volume;
@@ -39,8 +39,8 @@ impl Bounds {
     /// measure.
     pub fn within(self, volume: &Volume) -> Result<Self, String> {
         match volume.free_bytes.saturating_sub(KEPT_FREE_BYTES) / 4 {
-            room @ SPACE_BYTES_MIN.. => Ok(Self {
-                bytes: self.bytes.min(room),
+            buffer @ SPACE_BYTES_MIN.. => Ok(Self {
+                bytes: self.bytes.min(buffer),
                 ..self
             }),
             _ => Err(format!(
@@ -103,23 +103,6 @@ pub struct WrittenFile {
     pub speed: Speed,
 }
 
-fn create_unnamed_file(directory: &Path) -> io::Result<File> {
-    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-    if let Ok(file) = rustix::fs::open(directory, flags, Mode::RUSR | Mode::WUSR) {
-        return Ok(file.into());
-    }
-    // NFS and some other file systems do not support `O_TMPFILE`. A named file is safe because the
-    // broker ignores unknown names.
-    let path = directory.join(format!(".ottla-probe-{:016x}", rand::random::<u64>()));
-    let file = File::options()
-        .read(true)
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&path)?;
-    fs::remove_file(&path).map(|()| file)
-}
-
 fn noise(bytes: usize) -> Vec<u8> {
     let mut noise = vec![0; bytes];
     rand::rng().fill_bytes(&mut noise);
@@ -136,7 +119,7 @@ fn stamp(pages: &mut [u8], position: u64) {
 /// Measures the throughput of writing one file sequentially and syncing it.
 pub fn write(directory: &Path, bounds: Bounds) -> io::Result<WrittenFile> {
     let (file, mut block) = (create_unnamed_file(directory)?, noise(BLOCK_BYTES));
-    let (blocks, began) = ((bounds.bytes / BLOCK_BYTES as u64).max(1), Instant::now());
+    let (blocks, started) = ((bounds.bytes / BLOCK_BYTES as u64).max(1), Instant::now());
     let mut bytes = 0;
     for number in 1..=blocks {
         stamp(&mut block, bytes);
@@ -144,7 +127,7 @@ pub fn write(directory: &Path, bounds: Bounds) -> io::Result<WrittenFile> {
         bytes += BLOCK_BYTES as u64;
         if number % BLOCKS_PER_SYNC == 0 || number == blocks {
             file.sync_data()?;
-            if began.elapsed() >= bounds.time {
+            if started.elapsed() >= bounds.time {
                 break;
             }
         }
@@ -153,7 +136,7 @@ pub fn write(directory: &Path, bounds: Bounds) -> io::Result<WrittenFile> {
         file,
         speed: Speed {
             bytes,
-            time: began.elapsed(),
+            time: started.elapsed(),
         },
     })
 }
@@ -164,19 +147,19 @@ impl WrittenFile {
     pub fn read(self, time: Duration) -> io::Result<Speed> {
         // Drop the cached pages, so that reads hit the device even if the file system does not
         // support direct I/O.
-        rustix::fs::fadvise(&self.file, 0, None, Advice::DontNeed)?;
-        let _ = rustix::fs::fcntl_setfl(&self.file, OFlags::DIRECT);
-        let mut room = vec![0; BLOCK_BYTES + PAGE_BYTES];
-        let start = room.as_ptr().addr().wrapping_neg() % PAGE_BYTES;
-        let (mut bytes, began) = (0, Instant::now());
-        while bytes < self.speed.bytes && (bytes == 0 || began.elapsed() < time) {
+        platform::evict(&self.file, 0, None)?;
+        let _ = rustix::fs::fcntl_setfl(&self.file, platform::direct_io_flag()?);
+        let mut buffer = vec![0; BLOCK_BYTES + PAGE_BYTES];
+        let start = buffer.as_ptr().addr().wrapping_neg() % PAGE_BYTES;
+        let (mut bytes, started) = (0, Instant::now());
+        while bytes < self.speed.bytes && (bytes == 0 || started.elapsed() < time) {
             self.file
-                .read_exact_at(&mut room[start..start + BLOCK_BYTES], bytes)?;
+                .read_exact_at(&mut buffer[start..start + BLOCK_BYTES], bytes)?;
             bytes += BLOCK_BYTES as u64;
         }
         Ok(Speed {
             bytes,
-            time: began.elapsed(),
+            time: started.elapsed(),
         })
     }
 }
@@ -184,15 +167,16 @@ impl WrittenFile {
 /// Measures sync latency with `threads` threads, each appending pages to its own file and syncing
 /// after every page.
 pub fn sync(directory: &Path, bounds: Bounds, threads: u16) -> io::Result<SyncLatencies> {
-    let share = (bounds.bytes / u64::from(threads.max(1))).max(PAGE_BYTES as u64);
+    let file_bytes = (bounds.bytes / u64::from(threads.max(1))).max(PAGE_BYTES as u64);
     let files = (0..threads)
-        .map(|_| reserved(directory, share))
+        .map(|_| reserved(directory, file_bytes))
         .collect::<io::Result<Vec<File>>>()?;
-    let began = Instant::now();
+    let started = Instant::now();
     let mut each = thread::scope(|scope| {
         let start = |file| {
-            thread::Builder::new()
-                .spawn_scoped(scope, move || append(file, share, began + bounds.time))
+            thread::Builder::new().spawn_scoped(scope, move || {
+                append(file, file_bytes, started + bounds.time)
+            })
         };
         let mut each = Vec::new();
         for thread in files.iter().map(start).collect::<io::Result<Vec<_>>>()? {
@@ -204,7 +188,7 @@ pub fn sync(directory: &Path, bounds: Bounds, threads: u16) -> io::Result<SyncLa
         }
         io::Result::Ok(each)
     })?;
-    let time = began.elapsed();
+    let time = started.elapsed();
     each.sort_unstable();
     Ok(SyncLatencies { each, time })
 }
@@ -212,21 +196,23 @@ pub fn sync(directory: &Path, bounds: Bounds, threads: u16) -> io::Result<SyncLa
 /// Creates an unnamed file with preallocated space, like a log segment.
 fn reserved(directory: &Path, bytes: u64) -> io::Result<File> {
     let file = create_unnamed_file(directory)?;
-    match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes) {
-        Ok(()) | Err(rustix::io::Errno::OPNOTSUPP) => file.sync_all().map(|()| file),
-        Err(error) => Err(error.into()),
+    match platform::allocate(&file, 0, bytes) {
+        Ok(()) => file.set_len(bytes)?,
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
+        Err(error) => return Err(error),
     }
+    file.sync_all().map(|()| file)
 }
 
-fn append(file: &File, bytes: u64, until: Instant) -> io::Result<Vec<Duration>> {
+fn append(file: &File, bytes: u64, deadline: Instant) -> io::Result<Vec<Duration>> {
     let (mut page, mut times) = (noise(PAGE_BYTES), Vec::new());
     for position in (0..bytes / PAGE_BYTES as u64).map(|number| number * PAGE_BYTES as u64) {
         stamp(&mut page, position);
-        let began = Instant::now();
+        let started = Instant::now();
         file.write_all_at(&page, position)?;
         file.sync_data()?;
-        times.push(began.elapsed());
-        if Instant::now() >= until {
+        times.push(started.elapsed());
+        if Instant::now() >= deadline {
             break;
         }
     }

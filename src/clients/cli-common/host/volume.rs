@@ -4,7 +4,7 @@ use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use rustix::fs::{Mode, OFlags};
+use ottla_base::platform::open_directory;
 
 /// The mount and capacity of the file system that holds a directory.
 pub struct Volume {
@@ -35,20 +35,16 @@ pub struct Mount {
 impl Volume {
     /// Inspects the volume that holds `directory`, or its nearest existing ancestor.
     pub fn of(directory: &Path) -> io::Result<Self> {
-        let wanted = std::path::absolute(directory)?;
+        let absolute = std::path::absolute(directory)?;
         let is_missing = |path: &&Path| {
             fs::metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
         };
-        let directory = wanted
+        let directory = absolute
             .ancestors()
             .find(|path| !is_missing(path))
-            .unwrap_or(&wanted)
+            .unwrap_or(&absolute)
             .to_owned();
-        let handle = rustix::fs::open(
-            &directory,
-            OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC,
-            Mode::empty(),
-        )?;
+        let handle = open_directory(&directory)?;
         let stat = rustix::fs::fstatvfs(&handle)?;
         Ok(Self {
             directory,

@@ -1,7 +1,7 @@
 //! The production [`Disk`]: a directory of files that are written with `pwritev` and read through
-//! read-only memory maps. Linux only.
+//! read-only memory maps.
 //!
-//! `map` and `writeback` contain the crate's only `unsafe` code, and `lanes` is the only pure module
+//! `map` contains the crate's only `unsafe` code, and `lanes` is the only pure module
 //! that starts threads.
 //!
 //! # Invariants
@@ -25,7 +25,6 @@ mod options;
 mod pending;
 #[cfg(test)]
 mod tests;
-mod writeback;
 
 use std::any::Any;
 use std::fs::{self, File, OpenOptions};
@@ -115,7 +114,7 @@ impl Disk for MmapDisk {
     }
 
     fn sync_filesystem(&self) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(self.shared.open_dir("")?)?)
+        ottla_base::platform::sync_filesystem(&self.shared.open_dir("")?)
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<DirEntry>> {

@@ -6,7 +6,6 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -94,7 +93,9 @@ impl ControlListener {
         let name = format!("{DIRECTORY_PREFIX}{port}-{:08x}", rand::random::<u32>());
         let directory = std::env::temp_dir().join(name);
         fs::DirBuilder::new().mode(0o700).create(&directory)?;
-        match File::open(&directory).and_then(|open| UnixListener::bind(socket_path(&open))) {
+        match File::open(&directory)
+            .and_then(|open| UnixListener::bind(socket_path(&open, &directory)))
+        {
             Ok(listener) => Ok(Self {
                 listener,
                 reading: FuturesUnordered::new(),
@@ -157,7 +158,7 @@ pub(super) async fn find_clusters() -> io::Result<FoundClusters> {
         if metadata.uid() != geteuid().as_raw() {
             found.foreign.push(port);
         } else if let Ok(directory) = File::open(entry.path())
-            && let Ok(stream) = UnixStream::connect(socket_path(&directory)).await
+            && let Ok(stream) = UnixStream::connect(socket_path(&directory, &entry.path())).await
             && is_same_user(&stream)
         {
             found.own.push((port, stream));
@@ -175,8 +176,8 @@ fn port_of(directory: &Path) -> Option<u16> {
 
 /// Names the socket through its open directory, because the path of a socket is limited to 107
 /// bytes and TMPDIR may be longer.
-fn socket_path(directory: &File) -> String {
-    format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd())
+fn socket_path(directory: &File, path: &Path) -> PathBuf {
+    ottla_base::platform::short_path(directory, path).join(SOCKET)
 }
 
 fn is_same_user(stream: &UnixStream) -> bool {

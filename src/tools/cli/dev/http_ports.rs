@@ -20,12 +20,23 @@ impl Default for HttpPorts {
     }
 }
 
+/// Fails if a loopback port is in use.
+pub(super) fn check_free(port: u16) -> std::io::Result<()> {
+    // Other systems would let a broker take over the loopback traffic of a wildcard listener.
+    if ottla_base::platform::is_portable() {
+        tokio::net::TcpSocket::new_v4().and_then(|socket| {
+            socket.set_reuseaddr(true)?;
+            socket.bind((Ipv4Addr::UNSPECIFIED, port).into())
+        })?;
+    }
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map(drop)
+}
+
 impl HttpPorts {
     /// Moves the default ports by as much as the Kafka port is moved. A port that is taken, perhaps
     /// by the developer's own registry, is replaced by any free one.
     pub(super) fn choose(kafka_port: u16) -> Self {
-        let is_free =
-            |port: &u16| *port >= 1024 && TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
+        let is_free = |port: &u16| *port >= 1024 && check_free(*port).is_ok();
         Self(PORTS.map(|(variable, default)| {
             let port = kafka_port
                 .checked_sub(DEFAULT_PORT - default)

@@ -1,7 +1,6 @@
 //! Plans a local cluster: the brokers' ports, directories and environment variables, and the
 //! welcome message.
 
-use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -133,7 +132,7 @@ impl Plan {
         let mut taken = Vec::new();
         for broker in self.brokers() {
             for (port, what) in self.ports(broker) {
-                if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
+                if let Err(error) = super::http_ports::check_free(port) {
                     let why = match error.kind() {
                         io::ErrorKind::AddrInUse => "is in use".to_owned(),
                         _ => format!("is not available: {error}"),
@@ -402,7 +401,7 @@ mod tests {
 
     #[test]
     fn a_port_in_use_is_reported_with_its_broker_and_purpose() {
-        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
         let error = Plan {
             number: 1,

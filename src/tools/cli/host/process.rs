@@ -23,8 +23,8 @@ impl Process {
         let lock = fs::metadata(data_dir.join("LOCK")).ok()?;
         let device = format!(
             "{:02x}:{:02x}",
-            rustix::fs::major(lock.dev()),
-            rustix::fs::minor(lock.dev())
+            rustix::fs::major(lock.dev() as rustix::fs::Dev),
+            rustix::fs::minor(lock.dev() as rustix::fs::Dev)
         );
         let is_lock = |file: fs::Metadata| (file.dev(), file.ino()) == (lock.dev(), lock.ino());
         let locks = fs::read_to_string("/proc/locks").ok()?;

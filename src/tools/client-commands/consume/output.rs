@@ -12,9 +12,9 @@ use std::os::unix::fs::FileTypeExt;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use ottla_base::platform::{PIPE_BUF, is_portable, unread_bytes};
 use ottla_base::sync::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::io::ioctl_fionread;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -22,8 +22,6 @@ use super::topics::PartitionKey;
 
 /// The number of formatted bytes to buffer before passing them to the writer thread.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
-/// The largest write to a pipe that is atomic (`PIPE_BUF`).
-const PIPE_BYTES: usize = 4 << 10;
 /// How long a pipe is checked without sleeping. A timer is much slower than a waiting reader.
 const DRAIN_SPIN: Duration = Duration::from_micros(200);
 
@@ -67,10 +65,10 @@ impl Output {
 
     fn of(file: File) -> io::Result<Self> {
         let (chunks, to_write) = mpsc::channel();
-        let (tell, taken) = watch::channel(WriteProgress::default());
-        let goes_on = Arc::new(Mutex::new(true));
-        let (out, may_go_on) = (file.try_clone()?, Arc::clone(&goes_on));
-        std::thread::spawn(move || write_all(out, &to_write, &tell, &may_go_on));
+        let (progress, taken) = watch::channel(WriteProgress::default());
+        let may_write = Arc::new(Mutex::new(true));
+        let (out, may_go_on) = (file.try_clone()?, Arc::clone(&may_write));
+        std::thread::spawn(move || write_all(out, &to_write, &progress, &may_go_on));
         let (waiting, marks, printed) = (Vec::new(), VecDeque::new(), BTreeMap::new());
         Ok(Self {
             file,
@@ -80,7 +78,7 @@ impl Output {
             printed,
             chunks,
             taken,
-            may_write: goes_on,
+            may_write,
         })
     }
 
@@ -138,7 +136,7 @@ impl Output {
     pub(super) fn has_been_read(&self) -> bool {
         // In this order, a concurrent write cannot look like a read.
         let written = self.taken.borrow().bytes;
-        self.is_pipe() && ioctl_fionread(&self.file).is_ok_and(|unread| unread < written)
+        self.is_pipe() && unread_bytes(&self.file).is_ok_and(|unread| unread < written)
     }
 
     /// Waits until all bytes have been read from the pipe. This method is cancel safe.
@@ -149,7 +147,9 @@ impl Output {
         loop {
             // This is checked first, because the reader may empty the pipe and then close it.
             let is_closed = self.is_closed();
-            if ioctl_fionread(&self.file).unwrap_or(0) == 0 {
+            let is_empty = unread_bytes(&self.file).unwrap_or(0) == 0;
+            // macOS forgets the unread bytes of a closed pipe.
+            if is_empty && !(is_portable() && self.is_closed()) {
                 return Ok(());
             } else if is_closed {
                 return Err(io::ErrorKind::BrokenPipe.into());
@@ -169,9 +169,11 @@ impl Output {
     /// Returns whether the read end of the pipe is closed. Without this check, a closed pipe would
     /// go unnoticed until the next write, which may be much later.
     pub(super) fn is_closed(&self) -> bool {
-        let mut looked = [PollFd::new(&self.file, PollFlags::empty())];
-        poll(&mut looked, Some(&Timespec::default())).is_ok()
-            && looked[0].revents().contains(PollFlags::ERR)
+        // macOS reports only a hangup, and only if some event is requested.
+        let mut polled = [PollFd::new(&self.file, PollFlags::OUT)];
+        let _ = poll(&mut polled, Some(&Timespec::default()));
+        let events = polled[0].revents();
+        events.contains(PollFlags::ERR) || (events.contains(PollFlags::HUP) && self.is_pipe())
     }
 
     /// Returns the offset up to which each partition has been printed since [`Output::begin`].
@@ -193,30 +195,30 @@ impl Output {
 fn write_all(
     mut out: File,
     chunks: &mpsc::Receiver<Vec<u8>>,
-    tell: &watch::Sender<WriteProgress>,
-    goes_on: &Mutex<bool>,
+    progress: &watch::Sender<WriteProgress>,
+    may_write: &Mutex<bool>,
 ) {
     let kind = out.metadata().map(|it| it.file_type());
     let (is_pipe, is_file) = kind.map_or((false, false), |kind| (kind.is_fifo(), kind.is_file()));
     for chunk in chunks {
-        let piece = if is_pipe { PIPE_BYTES } else { chunk.len() };
+        let piece = if is_pipe { PIPE_BUF } else { chunk.len() };
         for piece in chunk.chunks(piece) {
             if is_pipe {
-                // A writable pipe accepts `PIPE_BYTES` without blocking. Poll errors are ignored
+                // A writable pipe accepts `PIPE_BUF` without blocking. Poll errors are ignored
                 // because the write reports them too.
                 let _ = poll(&mut [PollFd::new(&out, PollFlags::OUT)], None);
             }
-            let goes_on = goes_on.lock();
-            if !*goes_on {
+            let may_write = may_write.lock();
+            if !*may_write {
                 return;
             }
             // A write to a terminal may block indefinitely, so the lock is not held during it.
-            let _held = (is_pipe || is_file).then_some(goes_on);
+            let _held = (is_pipe || is_file).then_some(may_write);
             if let Err(error) = out.write_all(piece) {
-                tell.send_modify(|taken| taken.failed = Some(error));
+                progress.send_modify(|taken| taken.failed = Some(error));
                 return;
             }
-            tell.send_modify(|taken| taken.bytes += piece.len() as u64);
+            progress.send_modify(|taken| taken.bytes += piece.len() as u64);
         }
     }
 }
@@ -234,7 +236,7 @@ mod tests {
         out.buffer().extend_from_slice(b"job");
         out.submit_buffer();
         out.written(0).await.unwrap();
-        assert_eq!(out.has_been_read(), !cfg!(target_os = "linux"));
+        assert!(!out.has_been_read());
         reader.read_exact(&mut [0]).unwrap();
         assert!(out.has_been_read());
     }

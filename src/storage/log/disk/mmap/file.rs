@@ -9,12 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use rustix::fs::{Advice, FallocateFlags};
+use ottla_base::platform;
 use rustix::io::Errno;
 
 use crate::disk::args::{end_of, to_file_len};
 use crate::disk::mmap::open_files::{FileAccess, SharedFile, map_quota_error};
-use crate::disk::mmap::writeback::write_back;
 use crate::disk::{DiskFile, FileSize, Writeback};
 
 /// The maximum number of buffers that the kernel accepts in one vectored write.
@@ -134,12 +133,7 @@ impl DiskFile for MmapFile {
             {
                 let read = self.read_at(pos, buf)?;
                 let file = self.entry.reader()?;
-                rustix::fs::fadvise(
-                    &*file,
-                    pos,
-                    NonZeroU64::new(to_file_len(read)),
-                    Advice::DontNeed,
-                )?;
+                platform::evict(&file, pos, NonZeroU64::new(to_file_len(read)))?;
                 Ok(read)
             }
             other => other,
@@ -156,7 +150,7 @@ impl DiskFile for MmapFile {
         }
         let _pending = self.entry.shared.pending.transfer();
         let file = self.entry.descriptor(FileAccess::Allocate)?;
-        rustix::fs::fallocate(&*file, FallocateFlags::KEEP_SIZE, pos, len).map_err(map_quota_error)
+        platform::allocate(&file, pos, len).map_err(map_quota_error)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -190,13 +184,13 @@ impl DiskFile for MmapFile {
             map.release_pages()?;
         }
         let file = self.entry.reader()?;
-        Ok(rustix::fs::fadvise(&*file, 0, None, Advice::DontNeed)?)
+        platform::evict(&file, 0, None)
     }
 
     fn prefetch(&self, pos: u64, len: u64) {
         // A length of zero would mean the rest of the file.
         if let (Ok(file), Some(len)) = (self.entry.reader(), NonZeroU64::new(len)) {
-            let _ = rustix::fs::fadvise(&*file, pos, Some(len), Advice::WillNeed);
+            let _ = platform::prefetch(&file, pos, len);
         }
     }
 
@@ -209,8 +203,9 @@ impl DiskFile for MmapFile {
         if range.is_empty() {
             return Ok(());
         }
-        self.entry
-            .write_back_by(|file| write_back(file, range, phase))
+        self.entry.write_back_by(|file| {
+            platform::write_back(file, range, matches!(phase, Writeback::Await))
+        })
     }
 
     fn close_when_idle(&self) {

@@ -87,7 +87,7 @@ impl Map {
             rustix::mm::madvise(
                 self.0.as_ptr().cast_mut().cast(),
                 self.len(),
-                rustix::mm::Advice::LinuxDontNeed,
+                ottla_base::platform::unmap_advice(),
             )
         };
         advised.map_err(io::Error::from)
@@ -96,9 +96,9 @@ impl Map {
 
 /// Returns the smallest multiple of `step` that covers both `end` and the whole file.
 pub(super) fn map_len(end: usize, file_bytes: u64, step: usize) -> io::Result<usize> {
-    let wanted =
+    let needed =
         usize::try_from(file_bytes.max(to_file_len(end))).map_err(|_| ErrorKind::InvalidInput)?;
-    wanted
+    needed
         .checked_next_multiple_of(step)
         .ok_or_else(|| ErrorKind::InvalidInput.into())
 }

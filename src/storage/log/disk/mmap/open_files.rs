@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::{Arc, OnceLock, Weak};
 
 use ottla_base::sync::{Mutex, order};
-use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 use crate::disk::args::to_file_len;
@@ -469,12 +468,12 @@ impl SharedFile {
         result
     }
 
-    pub(super) fn descriptor(self: &Arc<Self>, wanted: FileAccess) -> io::Result<Arc<File>> {
-        if let Some(file) = self.current(&self.open.lock(), wanted) {
+    pub(super) fn descriptor(self: &Arc<Self>, needed: FileAccess) -> io::Result<Arc<File>> {
+        if let Some(file) = self.current(&self.open.lock(), needed) {
             return Ok(file);
         }
 
-        let writable = wanted != FileAccess::Read;
+        let writable = needed != FileAccess::Read;
         let file = self.shared.with_descriptors(|| self.reopen(writable))?;
         let fresh = Descriptor {
             file: Arc::new(file),
@@ -482,13 +481,13 @@ impl SharedFile {
         };
 
         let mut open = self.open.lock();
-        if let Some(file) = self.current(&open, wanted) {
+        if let Some(file) = self.current(&open, needed) {
             return Ok(file);
         }
         open.file = Some(fresh);
         let is_new = !std::mem::replace(&mut open.is_file_cached, true);
         let file = self
-            .current(&open, wanted)
+            .current(&open, needed)
             .expect("the descriptor was just opened with this access");
         drop(open);
         if is_new {
@@ -497,15 +496,15 @@ impl SharedFile {
         Ok(file)
     }
 
-    /// Returns the open descriptor if it allows the `wanted` access. A modification is counted
+    /// Returns the open descriptor if it allows the `needed` access. A modification is counted
     /// while the lock is held, so that the descriptor cannot be closed.
-    fn current(&self, open: &OpenState, wanted: FileAccess) -> Option<Arc<File>> {
+    fn current(&self, open: &OpenState, needed: FileAccess) -> Option<Arc<File>> {
         let descriptor = open
             .file
             .as_ref()
-            .filter(|descriptor| descriptor.writable || wanted == FileAccess::Read)?;
+            .filter(|descriptor| descriptor.writable || needed == FileAccess::Read)?;
         self.file_used.store(true, Ordering::Relaxed);
-        if wanted == FileAccess::Change {
+        if needed == FileAccess::Change {
             self.written.fetch_add(1, Ordering::AcqRel);
         }
         Some(Arc::clone(&descriptor.file))
@@ -532,7 +531,7 @@ impl SharedFile {
 
     /// Reads with `O_DIRECT`, bypassing the page cache.
     pub(super) fn read_direct(&self, pos: u64, buf: &mut [u8]) -> io::Result<usize> {
-        let direct = i32::try_from(OFlags::DIRECT.bits()).expect("O_DIRECT fits in i32");
+        let direct = ottla_base::platform::direct_io_flag()?.bits().cast_signed();
         let file = self.shared.with_descriptors(|| {
             self.open_by(OpenOptions::new().read(true).custom_flags(direct))
         })?;
@@ -540,13 +539,13 @@ impl SharedFile {
         // Direct I/O requires the position, length and buffer address to be aligned to the device
         // block size.
         let skip = usize::try_from(pos % to_file_len(DIRECT_ALIGN)).expect("less than a block");
-        let wanted = (skip + buf.len()).next_multiple_of(DIRECT_ALIGN);
-        let mut memory = vec![0; wanted + DIRECT_ALIGN];
+        let needed = (skip + buf.len()).next_multiple_of(DIRECT_ALIGN);
+        let mut memory = vec![0; needed + DIRECT_ALIGN];
         let aligned = memory.as_ptr().align_offset(DIRECT_ALIGN);
-        let memory = &mut memory[aligned..][..wanted];
+        let memory = &mut memory[aligned..][..needed];
 
         let (from, mut read) = (pos - to_file_len(skip), 0);
-        while read < wanted {
+        while read < needed {
             match file.read_at(&mut memory[read..], from + to_file_len(read)) {
                 Ok(0) => break,
                 Ok(n) => read += n,
