@@ -32,18 +32,8 @@ pub(super) fn resolve(base: &str, address: &str) -> String {
 
 /// Decodes the `%XX` escapes of a fragment.
 pub(super) fn percent_decode(fragment: &str) -> String {
-    let mut pieces = fragment.split('%');
-    let mut bytes = Vec::from(pieces.next().unwrap_or_default());
-    for piece in pieces {
-        let digits = piece.get(..2).filter(|it| !it.starts_with('+'));
-        let (byte, rest) = match digits.and_then(|it| u8::from_str_radix(it, 16).ok()) {
-            Some(byte) => (byte, &piece[2..]),
-            None => (b'%', piece),
-        };
-        bytes.push(byte);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    let bytes = percent_encoding::percent_decode_str(fragment);
+    bytes.decode_utf8_lossy().into_owned()
 }
 
 /// Returns the keys of a JSON Pointer.
