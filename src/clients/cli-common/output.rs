@@ -10,6 +10,7 @@ use std::io::{self, Write};
 
 use ottla_base::printable::shown;
 use serde_json::Value;
+use unicode_width::UnicodeWidthStr as _;
 
 use crate::failure::Failure;
 
@@ -111,7 +112,7 @@ fn table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) -> String {
     let width = |at: usize| {
         std::iter::once(&header)
             .chain(&rows)
-            .map(|row| row[at].chars().count())
+            .map(|row| row[at].width())
             .max()
             .unwrap_or(0)
     };
@@ -121,7 +122,7 @@ fn table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) -> String {
     for row in std::iter::once(&header).chain(&rows) {
         let mut line = String::new();
         for (at, cell) in row.iter().enumerate() {
-            let pad = widths[at] - cell.chars().count();
+            let pad = widths[at] - cell.width();
             line.push_str(cell);
             line.extend(std::iter::repeat_n(' ', pad + 2));
         }
@@ -153,5 +154,11 @@ mod tests {
             table(["ID"], &[["x\x1b[2K\ny\u{9b}".to_owned()]]),
             "ID\nx\\u{1b}[2K\\ny\\u{9b}\n"
         );
+    }
+
+    #[test]
+    fn wide_characters_take_two_columns() {
+        let rows = [["注文".to_owned(), "1".to_owned()]];
+        assert_eq!(table(["ID", "N"], &rows), "ID    N\n注文  1\n");
     }
 }

@@ -1,6 +1,7 @@
 //! Lays out the tables of `ottla top` as plain text or to fit a window. All text is escaped here.
 
 use ottla_base::printable::shown;
+use unicode_width::UnicodeWidthStr as _;
 
 const GAP: &str = "  ";
 /// Names are not shortened below this width. A narrower window cuts off the last columns.
@@ -42,7 +43,7 @@ impl Table {
         let line = |row: &Vec<String>| {
             let cells = row.iter().zip(&widths).enumerate();
             let cells = cells.map(|(at, (cell, &width))| match at < self.name_columns {
-                true => format!("{:<width$}", shortened(cell, width)),
+                true => padded(shortened(cell, width), width),
                 false => format!("{cell:>width$}"),
             });
             cells.collect::<Vec<_>>().join(GAP)
@@ -58,7 +59,7 @@ impl Table {
     }
 
     fn column_widths(&self, rows: &[Vec<String>], width: usize) -> Vec<usize> {
-        let widest = |at: usize| rows.iter().map(|row| row[at].chars().count()).max();
+        let widest = |at: usize| rows.iter().map(|row| row[at].width()).max();
         let mut widths: Vec<usize> = (0..self.header.len()).filter_map(widest).collect();
         let needed = widths.iter().sum::<usize>() + GAP.len() * (widths.len() - 1);
         for _ in width..needed {
@@ -72,11 +73,18 @@ impl Table {
 }
 
 fn shortened(text: &str, width: usize) -> String {
-    if text.chars().count() <= width {
+    if text.width() <= width {
         return text.to_owned();
     }
-    let kept = text.chars().take(width.saturating_sub(1));
-    kept.chain(['~']).take(width).collect()
+    let prefixes = text.char_indices().map(|(end, _)| &text[..end]);
+    // Characters without a width must not make the search long.
+    let kept = prefixes.take(4 * width).take_while(|it| it.width() < width);
+    kept.last().map_or(String::new(), |it| format!("{it}~"))
+}
+
+fn padded(text: String, width: usize) -> String {
+    let spaces = " ".repeat(width.saturating_sub(text.width()));
+    text + &spaces
 }
 
 /// Returns the summary and the tables with whole names and without styles.
