@@ -165,7 +165,7 @@ pub async fn fetch_health(client: &mut Client) -> Result<Health, ClientError> {
         under_way,
         drained: drained(client, &cluster).await?,
     };
-    let mut health = Health::of_summary(&cluster, summary, moves);
+    let mut health = Health::of(&cluster, summary, moves);
     health.is_stale |= is_stale;
     health.levels = fetch_cluster_versions(client).await?;
     Ok(health)

@@ -209,17 +209,7 @@ fn missing_from_response(name: &str) -> Failure {
 }
 
 fn check(name: &str, code: ErrorCode, message: Option<&str>) -> Result<(), ClientError> {
-    let message = message.map(ToOwned::to_owned);
-    let refused = || ClientError::Refused {
-        what: format!("describing group {name}"),
-        code,
-        message,
-    };
-    if code.is_error() {
-        Err(refused())
-    } else {
-        Ok(())
-    }
+    ClientError::check(&format!("describing group {name}"), code, message)
 }
 
 /// Returns whether the group does not exist. DescribeGroups reports this as an error code since

@@ -197,30 +197,16 @@ impl Health {
     /// reported.
     pub fn of(
         cluster: &DescribeClusterResponse,
-        all: Vec<Partition>,
+        partitions: impl Into<PartitionSummary>,
         moves: ReassignmentState,
     ) -> Self {
-        Self::of_summary(cluster, all.into(), moves)
-    }
-
-    /// Like [`Health::of`], but from a summary of the partitions.
-    pub fn of_summary(
-        cluster: &DescribeClusterResponse,
-        summary: PartitionSummary,
-        moves: ReassignmentState,
-    ) -> Self {
+        let summary = partitions.into();
         let mut brokers: BTreeMap<i32, Broker> = BTreeMap::new();
         for broker in &cluster.brokers {
-            let (host, port) = (&*broker.host, broker.port);
-            let address = if host.contains(':') {
-                format!("[{host}]:{port}")
-            } else {
-                format!("{host}:{port}")
-            };
             let rack = broker.rack.as_deref().map(ToOwned::to_owned);
             let (is_there, is_drained) =
                 (!broker.is_fenced, moves.drained.contains(&broker.broker_id));
-            let address = Some(address);
+            let address = Some(ottla_client::address(&broker.host, broker.port));
             brokers.insert(
                 broker.broker_id,
                 Broker {

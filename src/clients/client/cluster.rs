@@ -405,7 +405,7 @@ impl Client {
 }
 
 /// Formats `host:port`, with brackets around an IPv6 address.
-pub(super) fn address(host: &str, port: i32) -> String {
+pub fn address(host: &str, port: i32) -> String {
     if host.contains(':') {
         format!("[{host}]:{port}")
     } else {

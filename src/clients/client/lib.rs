@@ -31,7 +31,7 @@ mod transport;
 
 pub use acknowledgements::AcknowledgeResult;
 pub use batches::{Batches, BatchesError};
-pub use cluster::{Client, RETRY_PAUSE};
+pub use cluster::{Client, RETRY_PAUSE, address};
 pub use configs::{SOURCE_TOPIC, TOPIC_RESOURCE};
 pub use connection::{
     CLIENT_ID, Connection, Endpoint, LocalRoute, ReadFrameError, Versions, newest, read_frame,

@@ -301,3 +301,10 @@ pub trait DiskFile: Debug + Send + Sync + 'static {
         true
     }
 }
+
+pub(crate) fn remove_if_exists(disk: &dyn Disk, path: &str) -> io::Result<()> {
+    match disk.remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}

@@ -22,7 +22,7 @@ use ottla_protocol::batch::BatchHeader;
 
 use crate::aborted_index::AbortedIndex;
 use crate::cleaned::manifest::CleanedFile;
-use crate::disk::{Disk, DiskFile, Open};
+use crate::disk::{Disk, DiskFile, Open, remove_if_exists};
 use crate::entry::{EntryFault, SegmentPoint, StampedEntry, is_served};
 use crate::error::CorruptRange;
 use crate::index::{Index, NO_TIMESTAMP};
@@ -401,10 +401,7 @@ impl Segment {
         bytes: &[u8],
     ) -> io::Result<()> {
         let path = path(&self.dir, self.name, suffix);
-        match disk.remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
+        remove_if_exists(disk, &path)?;
         disk.open(&path, Open::New)?
             .write_at(0, &[io::IoSlice::new(bytes)])
     }
@@ -421,10 +418,7 @@ impl Segment {
             (state.removed, state.is_unlinked) = (true, true);
         }
         for suffix in [LOG, INDEX, ABORTED] {
-            match disk.remove_file(&path(&self.dir, self.name, suffix)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                Ok(()) | Err(_) => {}
-            }
+            remove_if_exists(disk, &path(&self.dir, self.name, suffix))?;
         }
         Ok(())
     }

@@ -52,16 +52,7 @@ fn probe(args: &Args) -> Result<(), (Exit, String)> {
             "ottla: admin.listen has no fixed port: set one, like 127.0.0.1:9644".into(),
         ));
     };
-    if address.is_unspecified() {
-        address = HostPort::new(
-            if address.host.contains(':') {
-                "::1"
-            } else {
-                "127.0.0.1"
-            },
-            address.port,
-        );
-    }
+    address = reachable(address);
 
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -121,4 +112,13 @@ async fn exchange(
     )
     .await
     .map(drop)
+}
+
+/// Replaces a wildcard host with the loopback address.
+pub(crate) fn reachable(address: HostPort) -> HostPort {
+    match (address.is_unspecified(), address.host.contains(':')) {
+        (false, _) => address,
+        (true, true) => HostPort::new("::1", address.port),
+        (true, false) => HostPort::new("127.0.0.1", address.port),
+    }
 }

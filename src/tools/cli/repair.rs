@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use ottla_admin_client::impact::counted;
 use ottla_broker::repair::{CorruptLog, RepairError, RepairOptions, RepairReport, repair};
 use ottla_cli_common::connect::{Failure, Format, finish};
 use ottla_cli_common::exit::Exit;
@@ -156,9 +157,9 @@ fn summary(report: &RepairReport) -> String {
         0 => "no corruption in the logs that could be read".to_owned(),
         _ => format!(
             "{} in {} cannot be read; {} lost",
-            count(ranges, "range"),
-            count(report.damaged.len(), "log"),
-            count(usize::try_from(records).unwrap_or(usize::MAX), "offset")
+            counted(ranges, "range"),
+            counted(report.damaged.len(), "log"),
+            counted(usize::try_from(records).unwrap_or(usize::MAX), "offset")
         ),
     };
     let next = match (
@@ -174,16 +175,8 @@ fn summary(report: &RepairReport) -> String {
     };
     format!(
         "{} with {bytes} bytes read: {found}.{next}\n",
-        count(logs, "log")
+        counted(logs, "log")
     )
-}
-
-fn count(number: usize, what: &str) -> String {
-    if number == 1 {
-        format!("1 {what}")
-    } else {
-        format!("{number} {what}s")
-    }
 }
 
 fn as_json(report: &RepairReport) -> serde_json::Value {

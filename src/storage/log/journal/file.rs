@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::disk::{Disk, DiskFile, Open};
+use crate::disk::{Disk, DiskFile, Open, remove_if_exists};
 use crate::journal::frame::{
     ALIGN, DecodeError, FORMAT_VERSION, FrameRead, Record, encode_frame, later_frame, read_frame,
 };
@@ -101,7 +101,7 @@ impl JournalFile {
                 _ => error.into(),
             })?;
         file.keep_open();
-        remove_if_there(disk, NEW_JOURNAL)?;
+        remove_if_exists(disk, NEW_JOURNAL)?;
 
         // Sync first, because the previous process may have left writes that exist only in the page
         // cache. Then evict the cache and read from disk, because the two can differ after an
@@ -166,7 +166,7 @@ impl JournalFile {
     /// Creates a new journal file under a temporary name. Its frames are numbered starting at
     /// `seq`.
     pub(super) fn create_next(disk: &dyn Disk, seq: u64) -> io::Result<Self> {
-        remove_if_there(disk, NEW_JOURNAL)?;
+        remove_if_exists(disk, NEW_JOURNAL)?;
         let file = disk.open(NEW_JOURNAL, Open::New)?;
         file.keep_open();
         let mut new = Self::over(file, seq);
@@ -270,7 +270,7 @@ impl JournalFile {
     /// in use.
     pub(super) fn abort_compaction(&mut self, disk: &dyn Disk) -> io::Result<()> {
         (self.missing_in_next, self.check_at) = (None, self.end + self.dead_bytes);
-        remove_if_there(disk, NEW_JOURNAL)
+        remove_if_exists(disk, NEW_JOURNAL)
     }
 
     pub(super) fn sync(&self) -> io::Result<()> {
@@ -390,11 +390,4 @@ pub(super) fn failed_before() -> io::Error {
 /// dropped so that not even a full disk looks recoverable.
 fn fatal(error: io::Error) -> io::Error {
     io::Error::other(format!("{JOURNAL}: {error}"))
-}
-
-fn remove_if_there(disk: &dyn Disk, path: &str) -> io::Result<()> {
-    match disk.remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
 }

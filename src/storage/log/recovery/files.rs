@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ottla_base::ids::{LogId, RaftIndex};
 
 use crate::checkpoint::{Checkpoint, FlushedPoint};
-use crate::disk::{DirEntry, Disk, DiskFile, Open};
+use crate::disk::{DirEntry, Disk, DiskFile, Open, remove_if_exists};
 use crate::index::Index;
 use crate::journal::GroupState;
 use crate::name::{ABORTED, CUT, INDEX, INDEXES, LOG, SegmentName};
@@ -139,7 +139,9 @@ impl SegmentFiles {
 
     /// Removes the files that are not part of the log.
     pub(crate) fn remove_obsolete(&self, disk: &dyn Disk) -> io::Result<()> {
-        self.obsolete.iter().try_for_each(|path| remove(disk, path))
+        self.obsolete
+            .iter()
+            .try_for_each(|path| remove_if_exists(disk, path))
     }
 
     /// Returns whether the log ends exactly at its own checkpoint, was not truncated since, and has
@@ -272,7 +274,7 @@ impl SegmentFiles {
 fn remove_indexes_of(disk: &dyn Disk, dir: &str, name: SegmentName) -> io::Result<()> {
     INDEXES
         .iter()
-        .try_for_each(|suffix| remove(disk, &path(dir, name, suffix)))
+        .try_for_each(|suffix| remove_if_exists(disk, &path(dir, name, suffix)))
 }
 
 impl LiveFile {
@@ -309,7 +311,7 @@ impl LiveFile {
     }
 
     fn copy(&self, disk: &dyn Disk, to: &str, from: u64, end: u64) -> io::Result<()> {
-        remove(disk, to)?;
+        remove_if_exists(disk, to)?;
         let copy = disk.open(to, Open::New)?;
         let mut buf = vec![0; COPY_BYTES];
         let (mut at, mut out) = (from, 0);
@@ -343,13 +345,5 @@ pub(crate) fn prune_cuts(disk: &dyn Disk, dir: &str, entries: &[DirEntry]) -> io
     let excess = cuts.len().saturating_sub(CUT_FILES);
     cuts[..excess]
         .iter()
-        .try_for_each(|path| remove(disk, path))
-}
-
-/// Removes a file if it exists.
-fn remove(disk: &dyn Disk, path: &str) -> io::Result<()> {
-    match disk.remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
+        .try_for_each(|path| remove_if_exists(disk, path))
 }

@@ -17,7 +17,7 @@ use ottla_base::ids::{LogId, PartitionId, RaftIndex};
 use ottla_protocol::batch::HEADER_BYTES;
 
 use crate::checkpoint::{Checkpoint, FlushedPoint};
-use crate::disk::{Disk, DiskFile, Open};
+use crate::disk::{Disk, DiskFile, Open, remove_if_exists};
 use crate::entry::{LostEntry, RaftEntryKind, SegmentPoint, kind_of, term_of};
 use crate::epochs::EpochTable;
 use crate::error::LogError;
@@ -221,7 +221,7 @@ impl ExaminedLog {
         } else {
             None
         };
-        remove_if_there(disk, &path(dir, name, INDEX))?;
+        remove_if_exists(disk, &path(dir, name, INDEX))?;
 
         let mut pos = position.start;
         for lost in hole.entries()? {
@@ -295,11 +295,4 @@ fn write(file: &dyn DiskFile, pos: u64, lost: &LostEntry) -> io::Result<u64> {
         at += u64::try_from(step).expect("a length");
     }
     Ok(end)
-}
-
-fn remove_if_there(disk: &dyn Disk, path: &str) -> io::Result<()> {
-    match disk.remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
 }

@@ -94,16 +94,9 @@ async fn set_drain_config(client: &mut Client, args: &Args) -> Result<(), Failur
         validate_only: args.dry_run,
     };
     let response = client.call_controller(&request).await?;
-    match response
-        .responses
-        .into_iter()
-        .find(|response| response.error_code.is_error())
-    {
-        None => Ok(()),
-        Some(refused) => Err(Failure::Client(ClientError::Refused {
-            what: format!("draining broker {}", args.broker),
-            code: refused.error_code,
-            message: refused.error_message.map(|message| message.to_string()),
-        })),
+    let what = format!("draining broker {}", args.broker);
+    for it in response.responses {
+        ClientError::check(&what, it.error_code, it.error_message.as_deref())?;
     }
+    Ok(())
 }

@@ -7,6 +7,7 @@ use ottla_admin_client::cluster_status::{BROKER_RESOURCE, fetch_health};
 use ottla_admin_client::configs::SET;
 use ottla_admin_client::consent::Consent;
 use ottla_admin_client::health::Partition;
+use ottla_admin_client::impact::counted;
 use ottla_base::ids::BrokerId;
 use ottla_broker::unsafe_recover::{NamedPartition, RecoveryPlan, unsafe_recover};
 use ottla_cli_common::connect::{Connect, Failure, Format, finish};
@@ -205,18 +206,11 @@ async fn declare_lost_by_config(
             validate_only,
         })
         .await?;
-    match response
-        .responses
-        .into_iter()
-        .find(|response| response.error_code.is_error())
-    {
-        None => Ok(()),
-        Some(refused) => Err(Failure::Client(ClientError::Refused {
-            what: format!("declaring broker {} lost", refused.resource_name),
-            code: refused.error_code,
-            message: refused.error_message.map(|message| message.to_string()),
-        })),
+    for it in response.responses {
+        let what = format!("declaring broker {} lost", it.resource_name);
+        ClientError::check(&what, it.error_code, it.error_message.as_deref())?;
     }
+    Ok(())
 }
 
 fn ids(brokers: &[BrokerId]) -> String {
@@ -251,9 +245,9 @@ fn print(plan: &RecoveryPlan, applied: bool, format: Format) -> Result<(), Failu
     print_text(&format!(
         "Majority intact: {}. Recovered from surviving replicas (records that only the lost \
          brokers had are gone): {}. No surviving replica: {}.\n",
-        partitions(plan.whole),
-        partitions(plan.recovered.len()),
-        partitions(plan.gone.len())
+        counted(plan.whole, "partition"),
+        counted(plan.recovered.len(), "partition"),
+        counted(plan.gone.len(), "partition")
     ))?;
     let next = match applied {
         true => {
@@ -317,14 +311,6 @@ fn partitions_as_json(
 
 fn numbers(brokers: &[BrokerId]) -> Vec<i32> {
     brokers.iter().map(|broker| broker.0).collect()
-}
-
-fn partitions(count: usize) -> String {
-    if count == 1 {
-        "1 partition".to_owned()
-    } else {
-        format!("{count} partitions")
-    }
 }
 
 fn as_json(plan: &RecoveryPlan, applied: bool) -> serde_json::Value {

@@ -158,16 +158,5 @@ impl Check {
 
 /// Joins the first few names and appends the number of omitted names.
 pub(super) fn abbreviated_list(names: &[impl AsRef<str>]) -> String {
-    const NAMED_MAX: usize = 5;
-    let named = names
-        .iter()
-        .take(NAMED_MAX)
-        .map(AsRef::as_ref)
-        .collect::<Vec<_>>()
-        .join(", ");
-    if names.len() > NAMED_MAX {
-        format!("{named} and {} more", names.len() - NAMED_MAX)
-    } else {
-        named
-    }
+    ottla_admin_client::impact::abbreviated(names.iter())
 }

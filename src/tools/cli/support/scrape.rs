@@ -36,16 +36,7 @@ pub(super) async fn metrics(broker: &LocalBroker, patience: Duration) -> Result<
     if let Some((id, name)) = listening_on(address.port, Some(own)).filter(|(id, _)| *id != own) {
         return Err(format!("{address} is in use by {name}, process {id}"));
     }
-    if address.is_unspecified() {
-        address = HostPort::new(
-            if address.host.contains(':') {
-                "::1"
-            } else {
-                "127.0.0.1"
-            },
-            address.port,
-        );
-    }
+    address = crate::probe::reachable(address);
 
     let token = config
         .admin

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use ottla_admin_client::impact::counted;
 use ottla_cli_common::value;
 use ottla_config::lenient;
 
@@ -136,5 +137,5 @@ pub(super) fn id_list<'a>(ids: impl IntoIterator<Item = &'a i32>) -> String {
 
 /// Formats `1 partition` or `2 partitions`.
 pub(super) fn partition_count(count: usize) -> String {
-    format!("{count} partition{}", if count == 1 { "" } else { "s" })
+    counted(count, "partition")
 }
