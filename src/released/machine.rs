@@ -114,7 +114,7 @@ pub mod controller {
         };
     }
     pub mod placement {
-        pub use ottla_state::metadata::placement::spread;
+        pub use ottla_state::metadata::round_robin::spread;
     }
     pub mod queues {
         pub use ottla_state::metadata::queues::{
@@ -284,7 +284,7 @@ pub mod metadata {
         };
     }
     pub mod placement {
-        pub use ottla_state::metadata::placement::spread;
+        pub use ottla_state::metadata::round_robin::spread;
     }
     pub mod queues {
         pub use ottla_state::metadata::queues::{

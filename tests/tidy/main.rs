@@ -3,9 +3,9 @@
 //! The rules search for words in source text whose comments and literals are blanked. Each rule is
 //! followed by a test with a sample that it must catch.
 
-mod circles;
 mod code;
 mod crates;
+mod cycles;
 mod exports;
 mod logged;
 mod stages;
@@ -182,7 +182,7 @@ fn the_repository_passes_all_tidy_checks() {
     found.extend(stages::violations(root));
     let crates = crates::read(root);
     found.extend(crates::violations(root, &crates));
-    found.extend(circles::circles(
+    found.extend(cycles::cycles(
         &sources,
         &crates.keys().map(String::as_str).collect::<Vec<_>>(),
     ));

@@ -3,7 +3,7 @@
 use ottla_base::ids::{Timestamp, TopicId};
 use ottla_base::printable::shown;
 use ottla_bucket::StoreError;
-use ottla_controller::placement::avoided_brokers;
+use ottla_controller::avoided_brokers::avoided_brokers;
 use ottla_state::metadata::names::is_internal;
 use ottla_state::metadata::restore::TopicCopy;
 use ottla_state::metadata::storage::{HistoryChange, RestorePlan, TopicChange};

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_config::Config;
-use ottla_controller::placement::avoided_brokers;
+use ottla_controller::avoided_brokers::avoided_brokers;
 use ottla_protocol::batch::check_client_header;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::record::{BatchBuilder, NewRecord};

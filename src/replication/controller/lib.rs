@@ -5,13 +5,13 @@
 //! - [`quorum`]: reports the status of the controller quorum.
 //! - [`leadership`]: performs planned transfers of partition leadership.
 //! - [`pacing`]: limits the rate of operations that involve every broker.
-//! - [`placement`]: tells replica placement which brokers to avoid.
+//! - [`avoided_brokers`]: tells replica placement which brokers to avoid.
 
+pub mod avoided_brokers;
 mod deprecated;
 pub mod handle;
 pub mod leadership;
 pub mod pacing;
-pub mod placement;
 pub mod quorum;
 pub mod shared_metadata;
 

@@ -52,7 +52,8 @@ impl Replica {
         term > 0 && self.term() == Some(Term(term))
     }
 
-    /// Returns what is left of retention's decision after a failover (decision 43).
+    /// Lowers the log start offset that retention proposes, to keep what a recent failover still
+    /// needs (decision 43). Returns `None` if nothing may be deleted.
     #[must_use]
     pub fn hold_for_failover(&self, due: NewLogStart, now: Timestamp) -> Option<NewLogStart> {
         let config = self.config();

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, TopicId};
-use ottla_controller::placement::avoided_brokers;
+use ottla_controller::avoided_brokers::avoided_brokers;
 use ottla_protocol::messages::create_partitions::{
     CreatePartitionsTopic, CreatePartitionsTopicResult,
 };

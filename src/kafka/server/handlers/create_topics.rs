@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
-use ottla_controller::placement::avoided_brokers;
+use ottla_controller::avoided_brokers::avoided_brokers;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicResult};
 use ottla_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};

@@ -7,7 +7,7 @@ use ottla_admin_client::links::MirrorState;
 use ottla_admin_client::links::topics::synced_configs;
 use ottla_base::ids::TopicId;
 use ottla_client::Client;
-use ottla_controller::placement::avoided_brokers;
+use ottla_controller::avoided_brokers::avoided_brokers;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_server::configs::default_replication_factor;
 use ottla_state::links::{Link, LinkChange, Mirror, MirrorPhase};

@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 
 use ottla_base::ids::{BrokerId, ReplicaId};
 
-use super::placement::spread;
 use super::rack_index::{SPREAD_MIN, rack_excess};
 use super::replica_counts::{BOUNDED_REPLICAS_MAX, ReplicaCounts, adjust};
+use super::round_robin::spread;
 
 /// Neighbors are not bounded in clusters of up to this many brokers.
 const UNBOUNDED_BROKERS_MAX: usize = 9;

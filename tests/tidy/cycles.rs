@@ -9,7 +9,7 @@ use super::code::{Source, words};
 type Modules<'a> = BTreeMap<String, &'a Source>;
 
 /// Returns one cycle for each crate that has any.
-pub fn circles(sources: &[Source], crates: &[&str]) -> Vec<String> {
+pub fn cycles(sources: &[Source], crates: &[&str]) -> Vec<String> {
     let mut found = Vec::new();
     for room in crates {
         let files = sources
@@ -37,10 +37,10 @@ pub fn circles(sources: &[Source], crates: &[&str]) -> Vec<String> {
                     .collect(),
             )
         });
-        if let Some(circle) = circle(named.collect()) {
+        if let Some(cycle) = cycle(named.collect()) {
             found.push(format!(
-                "files that name each other in a circle: {}",
-                circle.join(" -> ")
+                "files that name each other in a cycle: {}",
+                cycle.join(" -> ")
             ));
         }
     }
@@ -148,7 +148,7 @@ fn defining<'a>(path: &'a str, modules: &Modules, exports: &BTreeMap<String, &'a
 }
 
 /// Follows references between modules until a module repeats.
-fn circle(mut named: BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> {
+fn cycle(mut named: BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> {
     // A module that references none of the remaining modules is not in a cycle.
     while let Some(end) = named
         .iter()
@@ -180,7 +180,7 @@ fn circular_module_dependencies_are_reported() {
             ("log/entry.rs", entry),
             ("raft/lib.rs", ""),
         ];
-        circles(
+        cycles(
             &sources.map(|(path, text)| Source::new(path, text)),
             &["log", "raft"],
         )
@@ -189,10 +189,10 @@ fn circular_module_dependencies_are_reported() {
         "use super::entry::{self, Entry};",
         "use crate::{LogError, disk::{Disk as D}};",
     );
-    let circle = "crate::disk -> crate::entry -> crate::disk";
+    let cycle = "crate::disk -> crate::entry -> crate::disk";
     assert_eq!(
         room("", disk, entry),
-        [format!("files that name each other in a circle: {circle}")]
+        [format!("files that name each other in a cycle: {cycle}")]
     );
     assert_eq!(
         room("use disk::Disk;", "fn f() -> super::Log {}", "").len(),
