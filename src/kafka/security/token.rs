@@ -261,6 +261,57 @@ mod tests {
     use super::*;
 
     #[test]
+    fn verdicts_agree_with_the_jsonwebtoken_crate() {
+        use jsonwebtoken::{Algorithm as Theirs, DecodingKey, EncodingKey, Validation};
+
+        let rules = Oauth {
+            issuer: Some("us".into()),
+            audience: vec!["kafka".into()],
+            ..Oauth::default()
+        };
+        let now = jsonwebtoken::get_current_timestamp().cast_signed();
+        for (algorithm, curve, kind) in [
+            (Theirs::ES256, "P-256", &rcgen::PKCS_ECDSA_P256_SHA256),
+            (Theirs::ES384, "P-384", &rcgen::PKCS_ECDSA_P384_SHA384),
+        ] {
+            let [pair, foreign] = [(); 2].map(|()| rcgen::KeyPair::generate_for(kind).unwrap());
+            let point = pair.public_key_raw();
+            let (x, y) = point[1..].split_at(point.len() / 2);
+            let [x, y] = [x, y].map(|it| BASE64.encode(it));
+            let set = json!({"keys": [{"kty": "EC", "crv": curve, "x": x, "y": y}]});
+            let keys = KeySet::parse(set.to_string().as_bytes()).unwrap();
+            let mut validation = Validation::new(algorithm);
+            validation.set_issuer(&["us"]);
+            validation.set_audience(&["kafka"]);
+            validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
+            validation.validate_nbf = true;
+
+            for (signer, name, value, is_valid) in [
+                (&pair, "nbf", json!(now - 3600), true),
+                (&pair, "aud", json!(["other", "kafka"]), true),
+                (&foreign, "aud", json!("kafka"), false),
+                (&pair, "aud", json!(["other"]), false),
+                (&pair, "iss", json!("them"), false),
+                (&pair, "exp", json!(now - 3600), false),
+                (&pair, "exp", json!(null), false),
+                (&pair, "nbf", json!(now + 3600), false),
+                (&pair, "sub", json!(null), false),
+            ] {
+                let mut claims =
+                    json!({"sub": "a", "iss": "us", "aud": "kafka", "exp": now + 7200});
+                claims[name] = value;
+                let header = jsonwebtoken::Header::new(algorithm);
+                let key = EncodingKey::from_ec_der(signer.serialized_der());
+                let token = jsonwebtoken::encode(&header, &claims, &key).unwrap();
+                let key = DecodingKey::from_ec_der(point);
+                let theirs = jsonwebtoken::decode::<Value>(&token, &key, &validation);
+                let ours = keys.check(&token, &rules, Timestamp(now * 1000));
+                assert_eq!([ours.is_ok(), theirs.is_ok()], [is_valid; 2], "{claims}");
+            }
+        }
+    }
+
+    #[test]
     fn a_token_needs_a_valid_signature_lifetime_issuer_audience_and_subject() {
         let pair = Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap();
         let key = json!({"kty": "OKP", "crv": "Ed25519", "kid": "one", "x": BASE64.encode(pair.public_key())});
