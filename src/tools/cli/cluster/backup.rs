@@ -95,6 +95,8 @@ fn print_catalog(catalog: &BackupCatalog) -> Result<(), Failure> {
                 "`ottla cluster restore --backup TIME` accepts any time in that period since the \
                  first backup.\n",
             )?;
+        } else if catalog.times.len() > 1 {
+            print_text("Those listed above await deletion, and may be incomplete.\n")?;
         }
     }
     if catalog.deleted.is_empty() {
