@@ -1,7 +1,7 @@
 //! Bugs that the simulation plants in the broker, one at a time, to verify that its checks catch
 //! them.
 //!
-//! Each bug breaks one rule at the place that enforces it; `docs/internals/invariants.md` lists the
+//! Each bug breaks one rule at the place that enforces it; the test that plants it names the
 //! check that catches it. Only tests enable the `planted-bugs` feature. Without it, [`Flaws::has`]
 //! is a constant `false` and the compiler removes the bugs.
 

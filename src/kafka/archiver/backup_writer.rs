@@ -201,6 +201,10 @@ impl BackupWriter {
         let now = environment.clock.now().0;
         let left = |it: &StoredRevision| it.time.map_or(keep, |at| time_left(at, keep, now));
         let kept = own.split_off(own.iter().rposition(|it| left(it).is_zero()).unwrap_or(0));
+        assert!(
+            kept.last().is_some_and(|it| it.revision == newest),
+            "last-copy-deleted: the newest backup must stay"
+        );
         let names = names_of(own);
         if !names.is_empty() && !is_dry_run {
             bucket.delete(newest.generation, &names).await?;

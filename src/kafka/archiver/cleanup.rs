@@ -8,6 +8,7 @@ use ottla_bucket::LIST_PAGE;
 use ottla_bucket::names::{Author, HEAD, ObjectName, before_end, partition_directory, row_name};
 use ottla_state::archive::{ArchiveCommand, ArchiveKind, ArchiveState, Cleanup, Row};
 
+use crate::deletion::check_expired;
 use crate::error::ArchiveError;
 use crate::leader::Leader;
 use crate::plan::unrecorded_end;
@@ -31,6 +32,7 @@ impl Leader<'_> {
             true => log_start.0,
             false => unrecorded_end(&state),
         };
+        check_expired(expired_to, log_start)?;
         let directory = partition_directory(self.replica.id());
         let mut after: Option<String> = None;
         loop {

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use ottla_base::ids::Offset;
 use ottla_bucket::names::{ObjectName, page_copy, partition_directory, row_name};
 use ottla_bucket::series::Series;
 use ottla_bucket::verifier::Listing;
 use ottla_state::archive::{ArchiveState, Deletion, LedgerChange, Replacement, Row};
 
-use crate::error::ArchiveError;
+use crate::error::{ArchiveError, refused};
 use crate::leader::Leader;
 
 /// Returns the names under which a row may be stored.
@@ -34,6 +35,17 @@ fn other_roots(state: &ArchiveState) -> Vec<Row> {
         );
     }
     rows
+}
+
+/// Enforces `last-copy-deleted`. It does not assert, because the repair of a corrupt log can lose the
+/// entry that advanced the log start offset.
+pub(crate) fn check_expired(end: i64, log_start: Offset) -> Result<(), ArchiveError> {
+    if end > log_start.0 {
+        return refused(format!(
+            "offset {log_start} is retained, but due for deletion"
+        ));
+    }
+    Ok(())
 }
 
 impl Leader<'_> {
@@ -116,14 +128,17 @@ impl Leader<'_> {
                 .filter(|it| it.bytes > 0 || it.term == author.term),
         );
         let needed: BTreeSet<String> = state.manifest.rows.iter().map(row_name).collect();
+        check_expired(deletion.log_start, log_start)?;
         assert!(
-            deletion.log_start <= log_start.0
-                && state
-                    .published
-                    .is_none_or(|it| deletion.heads_below <= it.head())
-                && rows.iter().all(|it| !needed.contains(&row_name(it))),
+            state
+                .published
+                .is_none_or(|it| deletion.heads_below <= it.head()),
             "last-copy-deleted: partition {id} still needs an object of {deletion:?}"
         );
+        // Not an assertion, because the rows of pages come from the store.
+        if let Some(name) = rows.iter().map(row_name).find(|it| needed.contains(it)) {
+            return refused(format!("an obsolete page lists {name}, which is in use"));
+        }
 
         // Heads go first and pages last, so that nothing lists a missing object, and so that an
         // interrupted deletion can be repeated.

@@ -11,7 +11,7 @@ use ottla_log::disk::BulkLane;
 use ottla_state::archive::{ArchiveCommand, ArchiveState, LedgerChange, Publication, Revision};
 use prost::Message;
 
-use crate::error::ArchiveError;
+use crate::error::{ArchiveError, refused};
 use crate::leader::Leader;
 
 impl Leader<'_> {
@@ -129,11 +129,12 @@ impl Leader<'_> {
         let damaged = state
             .ledger
             .and_then(|it| it.damage.all().first_from(comparison.offsets.start));
-        assert!(
-            damaged.is_none_or(|it| it.start >= local_start.0),
-            "last-copy-deleted: partition {} would evict damaged offsets below {local_start}",
-            self.replica.id()
-        );
+        // Not an assertion, because a successor may have found the damage in the meantime.
+        if damaged.is_some_and(|it| it.start < local_start.0) {
+            return refused(format!(
+                "the store's copy is damaged below offset {local_start}"
+            ));
+        }
         let local_start = local_start.0;
         self.commit(ArchiveCommand::Published(Publication {
             local_start,

@@ -170,6 +170,10 @@ impl Leader<'_> {
                 new_log_start(&local, from, high_watermark, limits.bytes, is_old)
             };
             if let Some(due) = self.on_log(check).await? {
+                assert!(
+                    due.log_start <= high_watermark,
+                    "early-delete: {due:?} is past the high watermark {high_watermark}"
+                );
                 (by.size, by.time) = (by.size || due.by.size, by.time || due.by.time);
                 log_start = due.log_start;
             }

@@ -92,6 +92,12 @@ impl Leader<'_> {
             (row.nonce, row.stored_end) = (0, row.first + (1 << 40));
         }
 
+        let marks = self.replica.watermarks();
+        assert!(
+            row.end <= marks.high_watermark.max(marks.log_start).0
+                || flaws.has(Flaw::UploadUncommitted),
+            "upload-uncommitted: {row:?} ends past {marks:?}"
+        );
         let stored = self.put(&row, range.object).await;
         stored.or_else(|error| {
             flaws

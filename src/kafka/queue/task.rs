@@ -248,6 +248,10 @@ impl PartitionQueues {
         drop(state);
         for (name, generation, changes) in &round.settled {
             self.with_generation(name, *generation, |GroupAccess { group, now, .. }| {
+                assert!(
+                    group.is_committing,
+                    "reply-names-its-entry: the group has no commit in flight"
+                );
                 group.is_committing = false;
                 group.delivery.committed(changes, now);
             });

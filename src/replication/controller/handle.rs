@@ -559,8 +559,16 @@ impl ControllerHandle {
     /// it blocks the next change even if the caller is canceled.
     async fn commit(&self, order: OwnedMutexGuard<()>, term: Term, entry: Bytes) -> ChangeOutcome {
         let group = Arc::clone(&self.group);
+        let observer = Arc::clone(&self.wake);
         let commit = tokio::spawn(async move {
             let outcome = commit(&group, term, entry).await;
+            if let ChangeOutcome::Applied(index) = &outcome {
+                let applied = *observer.applied.borrow();
+                assert!(
+                    applied >= index.0,
+                    "publish-before-reply: change {index} is past {applied}"
+                );
+            }
             drop(order);
             outcome
         });

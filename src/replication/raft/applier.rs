@@ -611,14 +611,20 @@ impl Applier {
         match self.snapshots {
             SnapshotSource::AtLogStart => {
                 let (log_start, _, archive) = self.machine.marks();
+                let cleaned = self.log.cleaned();
+                let needed_from = log_start.max(archive.local_start).max(cleaned.end);
                 let (limit, purged) = (
-                    log_start
-                        .max(archive.local_start)
-                        .max(self.log.cleaned().cut_limit),
+                    log_start.max(archive.local_start).max(cleaned.cut_limit),
                     self.log.state().purged,
                 );
                 self.journal
                     .snapshot(id, limit)
+                    .inspect(|it| {
+                        assert!(
+                            it.next_offset <= needed_from,
+                            "raft-cut-below-log-start: {id} needs offset {needed_from}"
+                        );
+                    })
                     .filter(|it| Some(it.id) >= purged)
                     .or_else(|| {
                         // After a restart or a snapshot install, the purge point may be above the

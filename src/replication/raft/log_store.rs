@@ -743,6 +743,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // journal's.
         let (voted, settled) = tokio::join!(durable, self.flusher.await_pending());
         voted.unwrap_or_else(|_| Err(io::Error::other("the journal is closed")))?;
+        // The group of a closed log may have been removed since.
+        assert!(
+            self.journal.vote(self.id) == Some(encode_vote(vote)) || self.log.is_closed(),
+            "vote-lost: the journal lacks the saved vote {vote:?}"
+        );
         settled
     }
 

@@ -84,6 +84,16 @@ impl Publisher {
         }
     }
 
+    /// Must be called before the proposer of the entry at `index` is told that it was applied.
+    pub(super) fn assert_published(&self, index: ottla_base::ids::RaftIndex) {
+        let applied = self.marks.get().applied.map(|id| id.index);
+        assert!(
+            applied >= Some(index),
+            "publish-before-reply: entry {index} of {} is past {applied:?}",
+            self.id
+        );
+    }
+
     /// Returns the latest term whose first entry has been applied.
     pub(super) fn blank(&self) -> Option<Term> {
         *self.blank.lock()

@@ -297,7 +297,11 @@ async fn propose_command(
     };
 
     let proposal = shared.clone();
+    let published = Arc::clone(&replica.published);
     let ended = move |outcome: Result<ottla_raft::group::Proposed, ProposeError>| {
+        if let Ok(proposed) = &outcome {
+            published.assert_published(proposed.id.index);
+        }
         proposal.ended(place.index, outcome.is_ok(), None);
         done(outcome.map(drop).map_err(SubmitError::from));
     };
@@ -353,7 +357,11 @@ async fn propose_mirrored(
     let (in_flight, settled) = (purpose == Purpose::Commands)
         .then(oneshot::channel::<()>)
         .unzip();
+    let published = Arc::clone(&replica.published);
     let ended = move |outcome: Result<ottla_raft::group::Proposed, ProposeError>| {
+        if let Ok(proposed) = &outcome {
+            published.assert_published(proposed.id.index);
+        }
         proposals.ended(place.index, outcome.is_ok(), None);
         drop((
             in_flight,

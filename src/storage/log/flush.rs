@@ -182,6 +182,17 @@ impl Log {
             return Ok(shared.flushed);
         }
 
+        assert!(
+            Some(plan.upto.index) <= shared.last.map(|last| last.index)
+                && plan.mark.next_offset <= shared.next_offset,
+            "raft-state-order: a flush ends past the log"
+        );
+        if let (Some((synced, _)), Some(dirty)) = (plan.files.first(), shared.dirty.front()) {
+            assert!(
+                synced.name.first_index <= dirty.name.first_index,
+                "acked-is-flushed: a flush has skipped the oldest unsynced segment"
+            );
+        }
         for (segment, bytes) in &plan.files {
             let mut state = segment.lock();
             state.synced = state.synced.max(*bytes);

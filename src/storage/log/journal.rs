@@ -200,6 +200,13 @@ impl Journal {
         waiting.apply_to(state.map(Arc::unwrap_or_clone).unwrap_or_default())
     }
 
+    /// Returns [`GroupState::vote`] without copying the rest of the group's state.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn vote(&self, id: PartitionId) -> Option<Bytes> {
+        self.queue().groups.0.get(&id)?.vote.clone()
+    }
+
     /// Returns [`GroupState::committed`] without copying the rest of the group's state.
     #[must_use]
     pub fn committed(&self, id: PartitionId) -> Option<LogId> {

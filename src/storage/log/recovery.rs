@@ -209,6 +209,11 @@ impl Recovery {
             last: None,
         };
         let outcome = scan.run(start)?;
+        let end = outcome.files.last().map(|file| file.end.index);
+        assert!(
+            outcome.forgotten || end.is_none() || end > durable,
+            "damage-never-cut: the log would end at {end:?}, but {durable:?} was durable"
+        );
         let mut recovered = LogRecoveryReport {
             forgotten: outcome.forgotten || lost,
             read_bytes: outcome.read_bytes,

@@ -97,6 +97,11 @@ impl Log {
 
         let mut guard = self.shared_mut();
         let shared = &mut *guard;
+        let newest = shared.segments.last().map(|it| it.name.generation);
+        assert!(
+            newest < Some(writer.last_durable_generation),
+            "truncated-stays-away: no durable file supersedes the entries from {from}"
+        );
         let gone = shared.segments.split_off(kept);
         shared.next_offset = first_offset;
         if let Some((point, segment)) = cut {
@@ -223,6 +228,10 @@ impl Log {
             // Keep the last segment even if it is sealed, because recovery uses it to find the end
             // of the log.
             let count = count.min(shared.segments.len().saturating_sub(1));
+            assert!(
+                count == 0 || shared.segments[count].name.first_index <= purged.index.next(),
+                "log-is-contiguous: the entry after {purged} would be deleted"
+            );
             let removed: Vec<_> = shared.segments.drain(..count).collect();
             shared
                 .dirty

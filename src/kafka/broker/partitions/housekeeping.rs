@@ -434,6 +434,11 @@ async fn move_log_start(
     due: NewLogStart,
 ) -> Option<DeletedRecords> {
     let before = replica.watermarks().log_start;
+    let high_watermark = replica.watermarks().high_watermark;
+    assert!(
+        due.log_start <= high_watermark,
+        "early-delete: {due:?} is past the high watermark {high_watermark}"
+    );
     let unfinished = partitions.queues.unfinished_below(replica, due.log_start);
     let Ok(moved) = tokio::time::timeout(STEP_TIMEOUT, replica.move_log_start(due.log_start)).await
     else {

@@ -530,11 +530,22 @@ impl Partitions {
         );
         // Delete the files only after the replacement is committed. With an empty log, the old
         // incarnation would vote as if it had never acknowledged anything.
+        let is_listed = self
+            .controller
+            .read(|it| it.replicas(id).is_some_and(|all| all.contains(&wanted.me)));
+        assert!(
+            !is_listed,
+            "forgotten-never-votes: the replica of {id} was not replaced"
+        );
         self.remove_replica_files(id).await;
     }
 
     /// Removes a partition from the disk and the journal. Returns whether its files were deleted.
     pub(crate) async fn remove_replica_files(&self, id: PartitionId) -> bool {
+        assert!(
+            self.replicas.get(id).is_none(),
+            "copy-kept-until-settled: the replica of {id} is still open"
+        );
         let (disk, journal) = (Arc::clone(&self.disk), Arc::clone(&self.journal));
         let removed = on_disk(&self.disk, Lane::Background, move || {
             journal.remove_group(id, Box::new(drop));

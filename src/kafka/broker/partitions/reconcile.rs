@@ -486,6 +486,11 @@ impl Partitions {
 /// Deletes a topic's files. Also removes its partitions from the journal, because some of them may
 /// never have been opened in this run.
 fn remove_topic(disk: &dyn Disk, journal: &Arc<Journal>, topic: TopicId) -> std::io::Result<()> {
+    assert_ne!(
+        topic,
+        TopicId::CONTROLLER,
+        "metadata-lost: the controller's log is never deleted"
+    );
     let directory = format!("{TOPICS}/{topic}");
     for partition in disk
         .list(&directory)?

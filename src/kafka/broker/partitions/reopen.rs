@@ -141,6 +141,11 @@ async fn discard_corrupt_replica(
 
     // Delete the files only after the replacement is committed. With an empty log, the old
     // incarnation would vote as if it had never acknowledged anything.
+    let is_listed = controller.read(|it| it.replicas(id).is_some_and(|all| all.contains(&me)));
+    assert!(
+        !is_listed,
+        "forgotten-never-votes: the replica of {id} was not replaced"
+    );
     ottla_replica::close_log(log).await;
     let (disk, threads, journal) = (log.disk(), log.disk(), Arc::clone(journal));
     let removed = on_disk(&threads, Lane::Background, move || {

@@ -67,6 +67,11 @@ impl Log {
             }));
         }
         let (segments, gone) = swap.applied_to(set);
+        let gone_end = gone.last().map(|it| it.lock().end.offset);
+        assert!(
+            gone_end <= Some(swap.offsets.end),
+            "compaction-loss: a swap removes more offsets than it replaces"
+        );
         let (end, horizon) = (set.state.end.max(swap.offsets.end), swap.horizon);
         set.swapping = Some(Vec::new());
         drop(shared);

@@ -58,7 +58,7 @@ impl Journal {
             .lock()
             .missing_in_next
             .replace(Vec::new())
-            .unwrap_or_default();
+            .expect("vote-lost: frames are buffered during a compaction");
         behind
             .iter()
             .try_for_each(|payload| next.write_frame(payload))?;

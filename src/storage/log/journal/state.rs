@@ -223,6 +223,10 @@ impl GroupState {
                 kept = at;
             }
         }
+        assert!(
+            !gone.contains(&newest.id.index),
+            "lost-write: recovery needs the newest checkpoint"
+        );
         self.checkpoints.retain(|it| !gone.contains(&it.id.index));
     }
 

@@ -2,6 +2,8 @@
 
 use std::io::{self, ErrorKind};
 
+use ottla_base::flaws::Flaw;
+
 use super::extents::{Extent, Extents};
 use super::file::{STEP_BYTES, has_only_zeros, write_zeros};
 use super::writer::Wal;
@@ -100,6 +102,11 @@ impl Wal {
         let Some(extent) = next() else { return Ok(0) };
         let is_needed = clean.as_ref() != Some(&extent);
         let (bytes, range) = (extent.bytes(), extent.range);
+        let valid_end = self.contents.lock().extents[number].valid_end();
+        assert!(
+            valid_end <= Some(range.start) || self.flaws.has(Flaw::WalValidFrameZeroed),
+            "wal-erases-valid: {range:?} starts before {valid_end:?}"
+        );
         if is_needed {
             write_zeros(file, &range)?;
         }

@@ -95,6 +95,11 @@ impl Extents {
         self.valid.first()?.written_at
     }
 
+    /// Returns the position after the current epoch's last frame.
+    pub(super) fn valid_end(&self) -> Option<u64> {
+        self.valid.last().map(|it| it.range.end)
+    }
+
     pub(super) fn valid_bytes(&self) -> u64 {
         let ends = self.valid.first().zip(self.valid.last());
         ends.map_or(0, |(first, last)| last.range.end - first.range.start)

@@ -128,6 +128,11 @@ impl Wal {
     fn invalidate_inactive(&self) -> io::Result<()> {
         let file = self.contents.lock().inactive.take();
         let mut file = file.expect("only the recycler takes the inactive file");
+        let synced = self.contents.lock().inactive_number();
+        assert_eq!(
+            file.number, synced,
+            "wal-reused-early: the segments of the other file were synced"
+        );
         file.begin_epoch(file.epoch.wrapping_add(2))?;
 
         let mut contents = self.contents.lock();

@@ -144,6 +144,11 @@ impl Wal {
     fn add_frame(&self, file: &WalFile, head: &FrameHeader, plans: &[&mut FlushPlan]) {
         let _no_zeros = self.zeroing[file.number].lock();
         let contents = &mut *self.contents.lock();
+        assert_eq!(
+            contents.extents[file.number].valid_end(),
+            (!file.is_empty()).then_some(file.end),
+            "wal-reused-early: a frame must follow the last valid frame"
+        );
         let range = file.end..file.end + head.frame_bytes() as u64;
         if !self.flaws.has(Flaw::WalValidFrameZeroed) {
             contents.extents[file.number].overwrite_until(range.end);
