@@ -45,8 +45,9 @@ def java_login(user: str) -> str:
 
 
 def blocks(heading: str, language: str = "sh", guide: Path = GUIDE) -> list[str]:
-    """The code blocks in a section of a guide."""
-    section = guide.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    """The code blocks in a section of a guide, or in its introduction if `heading` is empty."""
+    text = guide.read_text()
+    section = (text.split(f"\n## {heading}\n")[1] if heading else text).split("\n## ")[0]
     found = re.findall(rf"^ *```{language}\n(.*?)^ *```$", section, re.DOTALL | re.MULTILINE)
     return [textwrap.dedent(block) for block in found]
 
