@@ -1,5 +1,5 @@
 //! Converts the rows, JSON values and keys of one input, and collects the warnings.
-//! `schema/text/cells` gives a CSV cell its type.
+//! The schema's encoder gives a CSV cell its type, for example in `schema/avro/scalars`.
 
 use bytes::Bytes;
 use ottla_admin_client::serdes::{Encoder, Part};
