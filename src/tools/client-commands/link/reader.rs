@@ -1,17 +1,18 @@
 //! Reads one partition batch by batch, so that two clusters can be read in step.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::ops::Range;
 
 use ottla_admin_client::links::topics::synced_configs;
 use ottla_cli_common::connect::Failure;
 use ottla_client::reader::{FetchOptions, FetchedBatch, fetch};
-use ottla_client::{Client, ClientError, OffsetSpec};
+use ottla_client::{Client, ClientError, OffsetSpec, RETRY_PAUSE};
 use ottla_protocol::marker::Marker;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::record::{Record, read_records};
 use ottla_state::topic_config::Values;
-use tokio::time::{Duration, Instant};
+use tokio::time::{Duration, Instant, sleep};
 
 const FETCH: FetchOptions = FetchOptions {
     max_bytes: 4 << 20,
@@ -48,7 +49,7 @@ pub(super) fn all_records(batch: &FetchedBatch) -> Result<Records, Verdict> {
 
 pub(super) struct Reader<'a> {
     client: &'a mut Client,
-    topic: &'a MetadataResponseTopic,
+    topic: Cow<'a, MetadataResponseTopic>,
     partition: i32,
     /// The offsets that have not been fetched.
     unfetched: Range<i64>,
@@ -65,7 +66,7 @@ impl<'a> Reader<'a> {
     ) -> Self {
         Self {
             client,
-            topic,
+            topic: Cow::Borrowed(topic),
             partition,
             unfetched,
             batches: VecDeque::new(),
@@ -83,7 +84,7 @@ impl<'a> Reader<'a> {
         self.client.set_reads_committed(true);
         self.unfetched.end = self
             .client
-            .list_offsets(self.topic, &[self.partition], OffsetSpec::End)
+            .list_offsets(&self.topic, &[self.partition], OffsetSpec::End)
             .await?[&self.partition]
             .offset;
         Ok(())
@@ -94,7 +95,15 @@ impl<'a> Reader<'a> {
         let mut deadline = Instant::now() + self.client.timeout();
         while self.batches.is_empty() && !self.unfetched.is_empty() {
             let before = self.unfetched.start;
-            self.fetch().await?;
+            match self.fetch().await {
+                Err(Verdict::Unreadable(Failure::Client(error)))
+                    if error.is_transient() && Instant::now() < deadline =>
+                {
+                    self.find_leader(error).await?;
+                    continue;
+                }
+                fetched => fetched?,
+            }
             if self.unfetched.start > before {
                 deadline = Instant::now() + self.client.timeout();
             } else if Instant::now() >= deadline {
@@ -123,6 +132,18 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Reloads the metadata for a retry. Returns `error` if the topic has been created again.
+    async fn find_leader(&mut self, error: ClientError) -> Result<(), ClientError> {
+        sleep(RETRY_PAUSE).await;
+        let name = self.topic.name.as_deref().unwrap_or_default();
+        match self.client.topic(name, false).await {
+            Ok(newer) if newer.topic_id == self.topic.topic_id => self.topic = Cow::Owned(newer),
+            Err(lookup) if lookup.is_unreachable() => {}
+            _ => return Err(error),
+        }
+        Ok(())
+    }
+
     /// Names the broker, which shows whether the source or the mirror is corrupt.
     fn corrupt(&self, problem: &str) -> Verdict {
         let (index, mut partitions) = (self.partition, self.topic.partitions.iter());
@@ -134,7 +155,7 @@ impl<'a> Reader<'a> {
 
     async fn fetch(&mut self) -> Result<(), Verdict> {
         let offsets = [(self.partition, self.unfetched.start)].into();
-        for fetched in fetch(self.client, vec![(self.topic, offsets)], FETCH).await? {
+        for fetched in fetch(self.client, vec![(&self.topic, offsets)], FETCH).await? {
             for batch in fetched.map_err(|it| it.error)? {
                 let batch = batch.map_err(|it| self.corrupt(&it.problem))?;
                 let header = &batch.header;
@@ -170,3 +191,6 @@ pub(super) async fn offset(
     client.set_reads_committed(is_stable);
     Ok(client.list_offsets(topic, &[partition], what).await?[&partition].offset)
 }
+
+#[cfg(test)]
+mod tests;
