@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from array import array
 from dataclasses import dataclass
@@ -306,5 +307,11 @@ class Upgrade(Rounds):
             f"not-understood: broker {number}: {line}"
             for number, broker in self.cluster.brokers.items()
             for line in broker.log().splitlines()
-            if any(word in line for word in words)
+            if any(word in line for word in words) and not is_torn_by_kill(line)
         ]
+
+
+def is_torn_by_kill(line: str) -> bool:
+    """Whether the line reports an incomplete batch that ends at a page boundary, where SIGKILL can end a write."""
+    tail = re.search(r"position: (\d+), bytes: (\d+), fault: (Length|Header)\b", line)
+    return tail is not None and (int(tail[1]) + int(tail[2])) % 4096 == 0
