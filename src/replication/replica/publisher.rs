@@ -84,7 +84,7 @@ impl Publisher {
         }
     }
 
-    /// Must be called before the proposer of the entry at `index` is told that it was applied.
+    /// Asserts that readers can see the entry at `index`. Call this before acknowledging it.
     pub(super) fn assert_published(&self, index: ottla_base::ids::RaftIndex) {
         let applied = self.marks.get().applied.map(|id| id.index);
         assert!(

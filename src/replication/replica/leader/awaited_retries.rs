@@ -1,4 +1,4 @@
-//! Tells a sequence gap that a retry will fill from one that the producer has caused.
+//! Distinguishes a sequence gap that a retry will fill from one that the producer has caused.
 //!
 //! A producer has several batches in flight. If one of them gets a retriable error, its successors
 //! arrive before its retry.
