@@ -25,7 +25,6 @@ use ottla_raft::reserve::Purpose;
 use ottla_replica::{AppendWaitResult, Replica};
 use ottla_state::last_values::LastValues;
 use ottla_state::shard::{Effects, Loading, Moment, Now, Record, Shard, Ticket};
-use ottla_state::transaction_state::Admission;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, Sleep, sleep_until, timeout_at};
@@ -638,7 +637,7 @@ impl<S: Shard> Task<S> {
         let header = BatchHeader::parse(&batch).expect("a newly built batch has a valid header");
 
         let mut appended = replica
-            .append_for(batch, header, Admission::Unverified, purpose)
+            .append_in_term(self.term, purpose, batch, header)
             .await;
         let outcome = loop {
             match appended.outcome(None).await {

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 
 use bytes::Bytes;
-use ottla_base::ids::RaftIndex;
+use ottla_base::ids::{RaftIndex, Term};
 use ottla_protocol::batch::BatchHeader;
 use ottla_raft::reserve::Purpose;
 use ottla_state::transaction_state::Admission;
@@ -86,6 +86,36 @@ impl Replica {
             purpose,
         )
         .await;
+        PendingAppend {
+            replica: Arc::clone(self),
+            outcome,
+            cut_off: None,
+        }
+    }
+
+    /// Like [`Replica::append_for`], but for a batch that was computed from the state in `term`. It
+    /// fails with [`SubmitError::NotLeader`] in a later term, because another leader may have
+    /// changed that state in between.
+    pub async fn append_in_term(
+        self: &Arc<Self>,
+        term: Term,
+        purpose: Purpose,
+        batch: Bytes,
+        header: BatchHeader,
+    ) -> PendingAppend {
+        let (tell, outcome) = oneshot::channel();
+        let submission = Submission {
+            batch,
+            header,
+            admission: Admission::Unverified,
+            done: Box::new(move |result| drop(tell.send(result))),
+        };
+        if let Err(error) = self.check_writable(&submission) {
+            (submission.done)(Err(error));
+        } else {
+            let request = Request::BatchInTerm(Box::new(submission), purpose, term);
+            self.enqueue(request).await;
+        }
         PendingAppend {
             replica: Arc::clone(self),
             outcome,

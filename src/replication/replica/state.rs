@@ -239,15 +239,23 @@ impl Replica {
     }
 
     pub(super) async fn submit_for(&self, submission: Submission, purpose: Purpose) {
-        if self.is_restoring() {
-            self.expect_retry(&submission.header);
-            return (submission.done)(Err(SubmitError::NotLeader));
-        }
-        if self.is_mirror() || (self.is_demoting() && !submission.header.is_control()) {
-            let error = self.mirror_refusal(&submission);
+        if let Err(error) = self.check_writable(&submission) {
             return (submission.done)(Err(error));
         }
         self.enqueue(Request::Batch(submission, purpose)).await;
+    }
+
+    /// Rejects a batch while only a restore or a cluster link may write to the partition.
+    #[inline]
+    pub(super) fn check_writable(&self, submission: &Submission) -> Result<(), SubmitError> {
+        if self.is_restoring() {
+            self.expect_retry(&submission.header);
+            return Err(SubmitError::NotLeader);
+        }
+        if self.is_mirror() || (self.is_demoting() && !submission.header.is_control()) {
+            return Err(self.mirror_refusal(submission));
+        }
+        Ok(())
     }
 
     /// Advances the log start offset to `offset` and waits until the change is committed. Used by

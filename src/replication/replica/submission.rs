@@ -53,6 +53,8 @@ pub enum SubmitError {
 /// A request to a partition's leader task.
 pub(crate) enum Request {
     Batch(Submission, Purpose),
+    /// A batch that may only be proposed in this term. Boxed, so that other requests do not grow.
+    BatchInTerm(Box<Submission>, Purpose, Term),
     /// A batch of a restore, which must get the base offset in its header.
     Restored(Submission),
     Command(CommandRequest),

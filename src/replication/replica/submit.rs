@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_base::flaws::Flaw;
-use ottla_base::ids::Offset;
+use ottla_base::ids::{Offset, Term};
 use ottla_log::LogError;
 use ottla_protocol::batch::HEADER_BYTES;
 use ottla_raft::reserve::{Purpose, reserve};
@@ -46,11 +46,17 @@ async fn run(replica: Arc<Replica>) {
         if replica.awaits_election.load(Ordering::Relaxed) {
             Box::pin(replica.await_election()).await;
         }
+        let in_any_term = || progress(&replica);
         match request {
             Request::Pause(paused) => Box::pin(replica.pause_proposals(paused)).await,
             Request::Batch(submission, purpose) => {
                 replica.is_written.store(true, Ordering::Relaxed);
-                propose_batch(&replica, &replica.proposals, submission, purpose, None).await;
+                propose_batch(&replica, submission, purpose, None, in_any_term).await;
+            }
+            Request::BatchInTerm(submission, purpose, term) => {
+                replica.is_written.store(true, Ordering::Relaxed);
+                let in_term = || progress_in_term(&replica, Some(term));
+                Box::pin(propose_batch(&replica, *submission, purpose, None, in_term)).await;
             }
             Request::Restored(submission) => {
                 let (purpose, at) = (
@@ -59,10 +65,10 @@ async fn run(replica: Arc<Replica>) {
                 );
                 Box::pin(propose_batch(
                     &replica,
-                    &replica.proposals,
                     submission,
                     purpose,
                     at,
+                    in_any_term,
                 ))
                 .await;
             }
@@ -102,6 +108,15 @@ fn progress(replica: &Replica) -> ReplicaProgress {
     }
 }
 
+/// Like [`progress`], but if `term` is given, the replica may propose in no other term.
+fn progress_in_term(replica: &Replica, term: Option<Term>) -> ReplicaProgress {
+    let mut progress = progress(replica);
+    progress
+        .term
+        .take_if(|current| term.is_some_and(|term| term != *current));
+    progress
+}
+
 /// Runs `step`, reserving disk space and retrying if the step needs space. Space must be reserved
 /// before Raft sees the entry, because a failed append stops the Raft core.
 async fn with_reserved_space<T>(
@@ -138,11 +153,12 @@ async fn with_reserved_space<T>(
 
 async fn propose_batch(
     replica: &Replica,
-    shared: &ProposalTracker,
     submission: Submission,
     purpose: Purpose,
     required_offset: Option<Offset>,
+    progress: impl Fn() -> ReplicaProgress + Copy,
 ) {
+    let shared = &replica.proposals;
     let Submission {
         batch,
         header,
@@ -165,11 +181,8 @@ async fn propose_batch(
         is_new: replica.is_new(),
         has_peers: replica.published.node.has_peers(),
     };
-    let step = |has_room| {
-        shared.admit_batch(&header, admission, has_room, unseen, machine, || {
-            progress(replica)
-        })
-    };
+    let step =
+        |has_room| shared.admit_batch(&header, admission, has_room, unseen, machine, progress);
     match with_reserved_space(replica, purpose, step).await {
         Err(error) => {
             shared.leader.lock().expect_retry(&header);
@@ -283,13 +296,7 @@ async fn propose_command(
     }: CommandRequest,
 ) {
     let bytes = u64::try_from(HEADER_BYTES + body.len()).expect("a length fits");
-    let progress = || {
-        let mut progress = progress(replica);
-        progress
-            .term
-            .take_if(|current| term.is_some_and(|term| term != *current));
-        progress
-    };
+    let progress = || progress_in_term(replica, term);
     let step = |has_room| shared.admit_command(bytes, has_room, progress);
     let (term, place) = match with_reserved_space(replica, purpose, step).await {
         Ok(taken) => taken,

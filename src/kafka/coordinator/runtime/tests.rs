@@ -305,6 +305,39 @@ async fn groups_are_not_reloaded_when_the_lease_lapses_within_a_term() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_round_is_not_committed_in_a_later_term() {
+    let fresh = PartitionState::coordinator();
+    let life = test_kit::open(MemDisk::inline(), test_kit::config(&[]), fresh).await;
+    let replica = &life.replica;
+    let commit = |term: Term| async move {
+        let (task, mut waiting) = (Task { term, ..task() }, PendingResponses::new());
+        let receiver = RequestReceiver::new(RequestQueue::new());
+        let records = vec![Record {
+            key: vec![1_u8].into(),
+            value: None,
+        }];
+        task.commit(replica, records, Purpose::Records, &mut waiting, &receiver)
+            .await
+    };
+    let old = replica.term().unwrap();
+    let new = old.next().next();
+
+    // The batch stays queued while the replica loses and regains its leadership.
+    let election = replica.change_membership(async {
+        replica.group().raise_term(old.next()).await;
+        while replica.term_to_propose() != Some(new) {
+            tokio::time::sleep(LEASE_PAUSE).await;
+        }
+    });
+    let election = tokio::time::timeout(Duration::from_secs(60), election);
+    let (elected, is_committed) = futures::join!(election, commit(old));
+    elected.expect("the only voter should be elected again");
+    assert!(!is_committed, "the round belongs to an earlier term");
+    assert_eq!(replica.log().state().log_end_offset.0, 0);
+    assert!(commit(new).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn after_a_panic_while_loading_groups_the_coordinator_survives_and_rejects_requests() {
     // This is not a coordinator state machine, so loading groups from it panics.
     let fresh = PartitionState::default();
