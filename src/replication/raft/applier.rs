@@ -586,6 +586,18 @@ impl Applier {
             .await
             .unwrap_or_else(|_| Err(io::Error::other("the journal is closed")))?;
 
+        // A majority that lost its page cache may have continued without entries that this replica
+        // has applied. Published offsets cannot decrease, so the replica stops and is reopened from
+        // the stored snapshot. If it rejected the snapshot, it would never catch up.
+        let log_start = self.machine.log_start();
+        if snapshot.next_offset < self.next_offset || snapshot.log_start < log_start {
+            return Err(io::Error::other(format!(
+                "the leader has lost committed entries: its snapshot at {} has offsets {}..{}, but \
+                 this replica had {log_start}..{}; restarting the replica from the snapshot",
+                snapshot.id, snapshot.log_start, snapshot.next_offset, self.next_offset
+            )));
+        }
+
         take_over();
         self.observer
             .voters(membership.membership().get_joint_config());

@@ -30,7 +30,7 @@ use ottla_protocol::record::{BatchBuilder, NewRecord, Producer};
 use ottla_state::partition::PartitionState;
 use ottla_state::{CommittedEntry, MachineError, Payload, StateMachine};
 
-use crate::applier::{AppliedState, Observer, SnapshotSource};
+use crate::applier::{AppliedState, Observer, SnapshotSource, encode_stored_membership};
 use crate::group::{Group, GroupConfig, ProposeError, Proposed};
 use crate::log_store::LogStore;
 use crate::node::Node;
@@ -487,6 +487,49 @@ async fn advancing_the_log_start_offset_allows_the_log_to_be_purged() {
     let disk = disk.crash_process();
     let again = start_group(&disk).await;
     assert_eq!(again.machine.lock().log_start(), Offset(30));
+}
+
+#[tokio::test]
+async fn a_snapshot_with_lower_offsets_takes_effect_only_when_the_replica_is_reopened() {
+    use ottla_state::partition::Command as PartitionCommand;
+    // The first snapshot lowers the high watermark, and the second one the log start offset.
+    for (log_start, next_offset) in [(Offset(0), Offset(1)), (Offset(1), Offset(5))] {
+        let disk = MemDisk::inline();
+        let life = start_group(&disk).await;
+        let term = life.group.term().unwrap();
+        for text in ["a", "b"] {
+            propose(&life, term, batch(text)).await.unwrap();
+        }
+        let start = Command::Machine(PartitionCommand::LogStart(log_start).encode());
+        let last = propose(&life, term, start).await.unwrap().id;
+
+        let snapshot = Checkpoint {
+            id: LogId {
+                term,
+                index: RaftIndex(100),
+            },
+            membership: encode_stored_membership(&RaftStoredMembership::default()),
+            next_offset,
+            log_start: Offset(0),
+            epochs: life.group.log().point_at(last.index).unwrap().epochs,
+            machine: PartitionState::default().snapshot(),
+            place: None,
+            roll: true,
+        };
+        let leader = ReplicaId {
+            broker: BrokerId(2),
+            ..ME
+        };
+        let vote = RaftVote::new_committed(term.next().0, leader);
+        let installed = life.group.member().install(vote, snapshot.clone()).await;
+        assert!(installed.is_err());
+        assert_eq!(life.seen.0.lock().unwrap().last, last);
+
+        life.group.stop().await;
+        let reopened = open(&disk.crash_process(), LogConfig::default());
+        assert_eq!(reopened.recovered.checkpoint.unwrap().id, snapshot.id);
+        assert_eq!(reopened.log.state().log_end_offset, next_offset);
+    }
 }
 
 #[tokio::test]
