@@ -192,6 +192,7 @@ impl Archiver {
             },
             revision,
             published: state.published.map(|it| it.revision),
+            is_paused: !uploads && !has_offsets,
         };
         let interval = i64::try_from(self.environment.settings.upload_interval.as_millis())
             .unwrap_or(i64::MAX);

@@ -16,6 +16,8 @@ pub(crate) struct Position {
     pub(crate) archive_end: i64,
     pub(crate) revision: u64,
     pub(crate) published: Option<u64>,
+    /// Whether the topic's configs have stopped its uploads, so that no record waits for one.
+    pub(crate) is_paused: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -48,8 +50,10 @@ impl UnsavedChanges {
             self.changes.clear();
         }
         if (position.log_end, position.revision) != (last.log_end, last.revision) {
+            // The records that a pause has held back may be of any age.
+            let has_resumed = last.is_paused && !position.is_paused;
             self.changes.push_back(Change {
-                after: after.filter(|_| position.archive_end >= last.archive_end),
+                after: after.filter(|_| position.archive_end >= last.archive_end && !has_resumed),
                 noticed,
                 log_end: position.log_end,
                 revision: None,
@@ -58,7 +62,7 @@ impl UnsavedChanges {
         for change in self
             .changes
             .iter_mut()
-            .filter(|it| it.log_end <= position.archive_end)
+            .filter(|it| position.is_paused || it.log_end <= position.archive_end)
         {
             change.revision.get_or_insert(position.revision);
         }
@@ -101,6 +105,7 @@ mod tests {
                 archive_end,
                 revision,
                 published: Some(published),
+                is_paused: false,
             };
             unsaved.observe(
                 position,
@@ -134,6 +139,28 @@ mod tests {
                 Some(None)
             ]
         );
+    }
+
+    #[test]
+    fn records_do_not_wait_for_an_upload_while_uploads_are_paused() {
+        let mut unsaved = UnsavedChanges::default();
+        for (log_end, is_paused, published, expected) in [
+            (9, false, 1, Some(Some(7))),
+            // The head for the earlier uploads is still due.
+            (0, true, 1, Some(Some(7))),
+            (0, true, 2, None),
+            (9, false, 2, Some(None)),
+        ] {
+            let position = Position {
+                log_end,
+                archive_end: 5,
+                revision: 2,
+                published: Some(published),
+                is_paused,
+            };
+            unsaved.observe(position, Some(7), Instant::now());
+            assert_eq!(unsaved.oldest().map(|it| it.0), expected, "{position:?}");
+        }
     }
 
     #[test]
