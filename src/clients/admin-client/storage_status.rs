@@ -368,7 +368,7 @@ impl StorageStatus {
                 id.to_string(),
                 it.partitions.to_string(),
                 size(it.tiered_bytes),
-                size(it.pending_bytes),
+                pending_label(it).map_or_else(|| size(it.pending_bytes), str::to_owned),
                 it.unfinished_partitions.to_string(),
             ]
         };
@@ -414,6 +414,12 @@ impl StorageStatus {
                "restorable_ms": self.restorable_ms(), "keep_deleted_ms": self.keep_deleted_ms(),
                "unknown_objects": self.unknown_objects(), "brokers": brokers})
     }
+}
+
+/// Returns what to show instead of a broker's pending size, if that is only a marker: a broker
+/// reports 1 byte for unsaved changes that it has not measured, such as metadata and group offsets.
+pub fn pending_label(broker: &OttlaStorageResponse) -> Option<&'static str> {
+    (broker.pending_bytes == 1).then_some("changes")
 }
 
 fn size(bytes: i64) -> String {
@@ -488,6 +494,18 @@ mod tests {
             status.broker_rows()[1],
             ["2", "0", "2.0 KiB", "0 bytes", "0"]
         );
+    }
+
+    #[test]
+    fn unmeasured_changes_are_pending_without_a_size() {
+        for (pending_bytes, text) in [(1, "changes"), (85, "85 bytes")] {
+            let status = status(vec![OttlaStorageResponse {
+                pending_bytes,
+                ..Default::default()
+            }]);
+            assert_eq!(status.broker_rows()[0][3], text);
+            assert_eq!(status.json()["pending_bytes"], pending_bytes);
+        }
     }
 
     #[test]

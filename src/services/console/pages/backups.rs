@@ -6,7 +6,8 @@ use ottla_admin_client::backups::{
 };
 use ottla_admin_client::cluster_status::describe;
 use ottla_admin_client::storage_status::{
-    Ownership, StorageStatus, describe_any, fetch_ownership, fetch_storage, restorable_text,
+    Ownership, StorageStatus, describe_any, fetch_ownership, fetch_storage, pending_label,
+    restorable_text,
 };
 use ottla_client::Client;
 
@@ -103,7 +104,8 @@ fn broker_table(status: &StorageStatus) -> Markup {
         @for (id, it) in &status.brokers {
             tr {
                 td { "Broker " (id) } td.num { (count(it.partitions)) }
-                td.num { (bytes(it.pending_bytes as f64)) } td.num { (count(it.unfinished_partitions)) }
+                td.num { @if let Some(label) = pending_label(it) { (label) } @else { (bytes(it.pending_bytes as f64)) } }
+                td.num { (count(it.unfinished_partitions)) }
                 td { @if it.restorable_ms >= 0 { (time(it.restorable_ms)) } @else { (UNKNOWN) } }
             }
         }
