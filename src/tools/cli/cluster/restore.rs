@@ -292,9 +292,15 @@ fn summary(report: &RestoreReport, ownership: Option<&Ownership>) -> String {
         report.count(restore_state::RESTORED),
         report.partitions.len(),
     );
-    let mut text = match all {
-        0 => String::new(),
-        _ => format!("Restored {restored} of {all} partitions.\n"),
+    // A complete restore usually has such partitions: the unused ones of `__consumer_offsets`.
+    let without_backup = report.count(restore_state::NO_BACKUP);
+    let mut text = match (all - without_backup, without_backup) {
+        (0, 0) => String::new(),
+        (_, 0) => format!("Restored {restored} of {all} partitions.\n"),
+        (backed_up, _) => format!(
+            "Restored {restored} of {backed_up} backed-up partitions. Partitions without a backup \
+             ({without_backup}) start empty.\n"
+        ),
     };
     let empty = report.topics_without_backup();
     if !empty.is_empty() {
@@ -429,10 +435,28 @@ mod tests {
         ]);
         let drill = summary(&report, Some(&Ownership::OwnedBy("old".to_owned())));
         let lines: Vec<&str> = drill.lines().collect();
-        assert_eq!(lines[0], "Restored 1 of 2 partitions.");
+        assert!(lines[0].starts_with("Restored 1 of 1 "), "{drill}");
         assert!(lines[1].ends_with("no restored records: logs"), "{drill}");
         assert!(lines[2].starts_with("This cluster only reads the prefix"));
         assert!(!summary(&report, Some(&Ownership::Owned)).contains("only reads"));
+    }
+
+    #[test]
+    fn only_partitions_with_a_backup_count_toward_the_total() {
+        let text = |state| {
+            summary(
+                &report(&[("a", restore_state::RESTORED), ("a", state)]),
+                None,
+            )
+        };
+        assert_eq!(
+            text(restore_state::NO_BACKUP),
+            "Restored 1 of 1 backed-up partitions. Partitions without a backup (1) start empty.\n"
+        );
+        assert_eq!(
+            text(restore_state::INCOMPLETE),
+            "Restored 1 of 2 partitions.\n"
+        );
     }
 
     #[test]
