@@ -13,6 +13,7 @@ use ottla_protocol::messages::{
 };
 use tokio::time::timeout;
 
+use crate::cluster_version::{cluster_versions, versions_request};
 use crate::health::Health;
 
 /// How long a broker may take to report its free space, and the least that it gets for a probe.
@@ -107,7 +108,23 @@ pub(crate) async fn probe_brokers(client: &mut Client, health: &mut Health) {
         }
     }
     health.merge_reports(&reports);
+    if health.levels.is_some() {
+        Box::pin(probe_versions(client, health)).await;
+    }
     Box::pin(probe_space(client, health)).await;
+}
+
+/// Asks every broker, because one that runs an older release knows of no newer cluster version.
+async fn probe_versions(client: &mut Client, health: &mut Health) {
+    let brokers = health.responsive_brokers();
+    let requests = brokers.iter().map(|id| (*id, versions_request())).collect();
+    let limit = probe_timeout(client);
+    for (id, response) in client.call_each(requests, limit).await {
+        match response.map(|it| cluster_versions(&it)) {
+            Ok(found) => health.newest_versions.extend(found.map(|it| it.newest)),
+            Err(error) => health.brokers.entry(id).or_default().probe_error = probe_error(&error),
+        }
+    }
 }
 
 async fn probe_space(client: &mut Client, health: &mut Health) {

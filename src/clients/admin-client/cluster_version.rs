@@ -2,7 +2,7 @@
 
 use ottla_client::{Client, ClientError};
 use ottla_protocol::extension::LEVEL_FEATURE;
-use ottla_protocol::messages::ApiVersionsRequest;
+use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 /// The current cluster version, and the newest version that the queried broker supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,23 +18,29 @@ pub struct ClusterVersions {
 pub async fn fetch_cluster_versions(
     client: &mut Client,
 ) -> Result<Option<ClusterVersions>, ClientError> {
-    let request = ApiVersionsRequest {
+    let request = versions_request();
+    Ok(cluster_versions(&client.call_any(&request).await?))
+}
+
+pub(crate) fn versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..Default::default()
-    };
-    let told = client.call_any(&request).await?;
-    let newest = told
+    }
+}
+
+pub(crate) fn cluster_versions(response: &ApiVersionsResponse) -> Option<ClusterVersions> {
+    let newest = response
         .supported_features
         .iter()
         .find(|it| &*it.name == LEVEL_FEATURE)
         .map(|it| it.max_version);
-    let now = told
+    let now = response
         .finalized_features
         .iter()
         .find(|it| &*it.name == LEVEL_FEATURE)
         .map(|it| it.max_version_level);
-    Ok(now
-        .zip(newest)
-        .map(|(now, newest)| ClusterVersions { now, newest }))
+    now.zip(newest)
+        .map(|(now, newest)| ClusterVersions { now, newest })
 }

@@ -139,6 +139,8 @@ pub struct Health {
     /// The current and newest supported cluster version, or `None` if the cluster does not report
     /// them.
     pub levels: Option<ClusterVersions>,
+    /// The newest cluster version that each probed broker supports.
+    pub(crate) newest_versions: BTreeSet<i16>,
     /// The status of the object store, if there is one and it was fetched. It does not affect
     /// [`Health::is_healthy`], which rolling restarts wait for.
     pub storage: Option<StorageStatus>,
@@ -258,6 +260,7 @@ impl Health {
             moving: moves.under_way,
             two_replicas: summary.two_replicas,
             levels: None,
+            newest_versions: BTreeSet::new(),
             storage: None,
             queue_warnings: Vec::new(),
             is_stale: cluster.controller_id < 0,
@@ -418,9 +421,13 @@ impl Health {
         let partitions = count(self.partitions, self.internal.1);
         let level = match self.levels {
             None => String::new(),
+            Some(ClusterVersions { now, .. }) if self.newest_versions.len() > 1 => {
+                format!("Version     cluster version {now} (the brokers run different releases)\n")
+            }
             Some(ClusterVersions { now, newest }) if now < newest => {
                 format!(
-                    "Version     cluster version {now} (`ottla cluster upgrade` raises it to {newest})\n"
+                    "Version     cluster version {now} (`ottla cluster upgrade --apply` \
+                     irreversibly raises it to {newest})\n"
                 )
             }
             Some(ClusterVersions { now, .. }) => {

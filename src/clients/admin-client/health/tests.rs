@@ -303,3 +303,23 @@ fn a_partition_being_reassigned_is_listed_and_is_not_under_replicated() {
     );
     assert_eq!(empty.broker_rows()[2][5], "offline, drained");
 }
+
+#[test]
+fn the_version_line_considers_the_releases_of_all_brokers() {
+    let mut health = Health::of(
+        &cluster(1, &[(1, false), (2, false)]),
+        PartitionSummary::default(),
+        ReassignmentState::default(),
+    );
+    for (newest, other, text) in [
+        (10, 10, "up to date"),
+        (10, 16, "different releases"),
+        (16, 10, "different releases"),
+        (16, 16, "upgrade --apply` irreversibly raises it to 16"),
+    ] {
+        health.levels = Some(ClusterVersions { now: 10, newest });
+        health.newest_versions = BTreeSet::from([newest, other]);
+        let summary = health.summary();
+        assert!(summary.contains(text), "{summary}");
+    }
+}

@@ -196,7 +196,7 @@ fn advice(health: &Health) -> Markup {
         @if health.topics == 0 { p { "There are no topics yet. " a href="/topics" { "Create one" } "." } }
         @if let Some(warning) = health.warning(NAMED_MAX) { p.warning { (warning.trim_end().replace('\n', ": ")) } }
         @if let Some(levels) = health.levels.filter(|it| it.now < it.newest) {
-            p { "The cluster version is " (levels.now) ". Once all brokers are upgraded, run " code { "ottla cluster upgrade" } " to raise it." }
+            p { "The cluster version is " (levels.now) ". Once all brokers are upgraded, run " code { "ottla cluster upgrade --apply" } " to raise it, which is irreversible." }
         }
     }
 }
