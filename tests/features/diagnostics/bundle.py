@@ -98,6 +98,16 @@ def bundle_of_a_closed_broker(machine: Machine) -> None:
         assert part in files["contents.txt"], files["contents.txt"]
 
 
+def bundle_with_an_ephemeral_admin_port(machine: Machine) -> None:
+    node = machine.node({"admin.listen": "127.0.0.1:0"})
+    broker = machine.broker(node)
+    broker.configure(admin_listen="127.0.0.1:0")
+    broker.start()
+    files = packed(machine, node)
+    assert "127.0.0.1 (ephemeral port)" in files["doctor.txt"], files["doctor.txt"]
+    assert "metrics.txt: admin.listen has no fixed port: set one" in files["contents.txt"], files["contents.txt"]
+
+
 def bundle_of_a_file_that_does_not_load(machine: Machine) -> None:
     node = machine.node()
     node.data.mkdir()
@@ -148,4 +158,9 @@ def bundle_is_bounded_and_replaces_nothing(machine: Machine) -> None:
     expect("on a full disk", (done.returncode, list(full.iterdir())), (1, []))
 
 
-TESTS = (bundle_of_a_closed_broker, bundle_of_a_file_that_does_not_load, bundle_is_bounded_and_replaces_nothing)
+TESTS = (
+    bundle_of_a_closed_broker,
+    bundle_with_an_ephemeral_admin_port,
+    bundle_of_a_file_that_does_not_load,
+    bundle_is_bounded_and_replaces_nothing,
+)

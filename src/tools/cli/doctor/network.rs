@@ -201,7 +201,10 @@ pub(super) fn evaluate(network: &Network, config: &Config) -> Vec<Finding> {
     let list = |places: &mut dyn Iterator<Item = &ProbedAddress>| {
         abbreviated_list(
             &places
-                .map(|place| place.address.to_string())
+                .map(|place| match place.address.port {
+                    0 => format!("{} (ephemeral port)", place.address.host),
+                    _ => place.address.to_string(),
+                })
                 .collect::<Vec<_>>(),
         )
     };

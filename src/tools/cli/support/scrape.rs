@@ -31,7 +31,7 @@ pub(super) async fn metrics(broker: &LocalBroker, patience: Duration) -> Result<
         .listen
         .clone()
         .filter(|it| it.port != 0)
-        .ok_or("admin.listen does not specify a port")?;
+        .ok_or("admin.listen has no fixed port: set one, like 127.0.0.1:9644")?;
     // Never send the token to another process that is listening on the port.
     if let Some((id, name)) = listening_on(address.port, Some(own)).filter(|(id, _)| *id != own) {
         return Err(format!("{address} is in use by {name}, process {id}"));
