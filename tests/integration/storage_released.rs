@@ -151,3 +151,28 @@ fn a_copied_directory_of_cluster_version_11_finishes_its_deletions_after_a_take_
         check(broker);
     });
 }
+
+/// The store was written with every flag, so its backup has the controller's state of each version.
+#[test]
+fn a_store_of_cluster_version_16_restores_the_state_of_earlier_versions() {
+    with_golden_store("store-level-16", None, |broker| {
+        text(broker, "cluster restore");
+        check(broker);
+        for (line, part) in [
+            ("topic describe log-tasks", "declared"),
+            ("queue config log-tasks", "log-tasks.dead"),
+            ("schema get log-localized", "google.type.LocalizedText"),
+            ("topic describe log-input", "max.decompressed.message.bytes"),
+            ("broker config get max.connections.per.ip", "5000"),
+            ("group describe log-synced", "log-mirror"),
+        ] {
+            let output = text(broker, line);
+            assert!(output.contains(part), "{line}: {output}");
+        }
+        text(broker, "cluster verify --deep");
+
+        // A mirror is restored as a writable topic.
+        output_text(broker.address(), &["produce", "log-mirror"], b"new\n");
+        assert_eq!(values(broker, "log-mirror"), "new\n");
+    });
+}
