@@ -28,7 +28,7 @@ impl CertificateAuthority {
     /// # Errors
     /// Fails if a validity time is out of range.
     pub fn create(valid: Range<i64>) -> Result<IssuedCertificate, String> {
-        let key = KeyPair::generate().map_err(|error| error.to_string())?;
+        let key = generate_key()?;
         let cert = with_validity(ca_params(&key), valid)?
             .self_signed(&key)
             .map_err(|error| error.to_string())?;
@@ -90,7 +90,7 @@ impl CertificateAuthority {
             .extended_key_usages
             .push(ExtendedKeyUsagePurpose::ClientAuth);
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate().map_err(|error| error.to_string())?;
+        let key = generate_key()?;
         let cert = with_validity(params, valid)?
             .signed_by(&key, &self.0)
             .map_err(|error| error.to_string())?;
@@ -99,6 +99,11 @@ impl CertificateAuthority {
             key: key.serialize_pem(),
         })
     }
+}
+
+/// Generates a P-256 key. With rcgen's default, P-384, a handshake takes several times the CPU.
+fn generate_key() -> Result<KeyPair, String> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(|error| error.to_string())
 }
 
 /// Returns the CA's certificate parameters. The subject is derived from the key, so the key alone
