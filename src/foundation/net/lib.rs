@@ -110,6 +110,19 @@ pub trait Network: Send + Sync + 'static {
     }
     /// Connects to `address` (`host:port`).
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Connection>>;
+    /// Like [`Network::connect`], but fails unless the host accepts the connection within `limit`.
+    /// A TLS handshake has its own, longer limit.
+    fn connect_within<'a>(
+        &'a self,
+        address: &'a str,
+        limit: Duration,
+    ) -> BoxFuture<'a, io::Result<Connection>> {
+        Box::pin(async move {
+            let why = "the name lookup or the connection timed out";
+            let connected = timeout(limit, self.connect(address)).await;
+            connected.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, why))?
+        })
+    }
 }
 
 /// The operating system's network.

@@ -20,7 +20,9 @@ use tokio::time::{Instant, timeout};
 use crate::certificates::{BROKER_NAME_IN, Certificates};
 use crate::{tls, trust};
 
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+/// An abandoned handshake still costs the server its CPU time. With a short limit, a busy broker
+/// would do nothing but handshakes that its peers have already started again.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of concurrent handshakes per port. Each uses one of the spare file
 /// descriptors. At the limit, a new connection evicts the oldest handshake, so that stalled
 /// unauthenticated clients cannot lock out brokers.
@@ -93,6 +95,14 @@ impl Network for SecureNetwork {
     }
 
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
+        self.connect_within(address, Duration::MAX)
+    }
+
+    fn connect_within<'a>(
+        &'a self,
+        address: &'a str,
+        limit: Duration,
+    ) -> BoxFuture<'a, io::Result<Connection>> {
         Box::pin(async move {
             let Shared {
                 network,
@@ -105,11 +115,17 @@ impl Network for SecureNetwork {
                 return Err(io::ErrorKind::Unsupported.into());
             };
             let config = certificates.get().to_brokers()?;
-            let error =
-                match tls::connect(config, name.clone(), network.connect(address).await?).await {
-                    Ok(connection) => return Ok(connection),
-                    Err(error) => error,
-                };
+            let connection = network.connect_within(address, limit).await?;
+            let handshake = tls::connect(config, name.clone(), connection);
+            let timed_out =
+                |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out");
+            let error = match timeout(HANDSHAKE_TIMEOUT, handshake)
+                .await
+                .map_err(timed_out)?
+            {
+                Ok(connection) => return Ok(connection),
+                Err(error) => error,
+            };
 
             match tls_error::cause(&error) {
                 // Not a TLS error: the connection closed, for example because the other broker is
@@ -136,7 +152,7 @@ impl Network for SecureNetwork {
             if !is_optional {
                 return Err(error);
             }
-            let plain = network.connect(address).await?;
+            let plain = network.connect_within(address, limit).await?;
             metrics.plain_peer_connections.inc();
             Ok(plain)
         })

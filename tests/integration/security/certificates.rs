@@ -2,6 +2,7 @@
 //! rotated.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_base::clock::SystemClock;
 use ottla_config::{BROKER_NAME, Config};
@@ -258,6 +259,31 @@ fn a_peer_without_tls_counts_as_a_failed_handshake_but_a_disconnect_does_not() {
         assert!(called.is_err());
         assert_eq!(security.metrics.handshakes_failed.get(), failed);
     }
+}
+
+#[tokio::test]
+async fn a_slow_handshake_outlasts_the_connect_timeout_but_not_its_own() {
+    let site = Site::new();
+    let network = among_others(&site).unwrap().peer_network;
+    let port = TokioNetwork.listen("127.0.0.1:0").await.unwrap();
+    let address = port.local_addr().to_string();
+    let busy_peer = async {
+        let mut connection = port.accept().await.unwrap();
+        connection.reader.read_u8().await.unwrap();
+        tokio::time::pause();
+        connection
+    };
+    let connecting = network.connect_within(&address, Duration::from_secs(9));
+    let (connected, _open) = tokio::join!(connecting, busy_peer);
+    let error = connected.unwrap_err();
+    assert_eq!(error.to_string(), "the TLS handshake timed out");
+}
+
+#[test]
+fn issued_keys_use_the_curve_with_the_cheapest_handshake() {
+    let issued = Site::new().broker_certificate(days(-1..1));
+    let key = rcgen::KeyPair::from_pem(&issued.key).unwrap();
+    assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
 }
 
 #[test]

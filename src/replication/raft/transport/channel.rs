@@ -16,7 +16,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::BrokerId;
 use ottla_base::sync::Mutex;
-use ottla_net::{BoxFuture, Network, Reader};
+use ottla_net::{BoxFuture, Connection, Network, Reader};
 use tokio::runtime::Handle;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, timeout};
@@ -207,13 +207,14 @@ impl Destination {
         request
     }
 
+    fn open(&self) -> BoxFuture<'_, io::Result<Connection>> {
+        let limit = self.timing.extend(CONNECT_TIMEOUT);
+        self.network.connect_within(&self.address, limit)
+    }
+
     /// Opens a framed append stream to the intended broker.
     pub(super) async fn connect_framed(&self) -> io::Result<FramedConnection> {
-        let connection = timeout(
-            self.timing.extend(CONNECT_TIMEOUT),
-            self.network.connect(&self.address),
-        )
-        .await??;
+        let connection = self.open().await?;
         let (connection, found) =
             FramedConnection::open(connection, self.cluster.as_bytes()).await?;
         if self.broker == Some(found) || self.flaws.has(Flaw::PeerNotVerified) {
@@ -226,13 +227,7 @@ impl Destination {
     }
 
     async fn connect(&self, stream_window_bytes: u32) -> Result<Sender, Failed> {
-        let connected = timeout(
-            self.timing.extend(CONNECT_TIMEOUT),
-            self.network.connect(&self.address),
-        )
-        .await;
-        let connected = connected
-            .map_err(|_| Status::unavailable("the name lookup or the connection timed out"))?;
+        let connected = self.open().await;
         let connection = connected.map_err(|error| Status::unavailable(error.to_string()))?;
 
         // Other connections may be closed while the peer is alive, so they say nothing about it.
