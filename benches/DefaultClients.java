@@ -50,7 +50,7 @@ public final class DefaultClients {
 
     private static KafkaConsumer<byte[], byte[]> join(String bootstrap, String topic) {
         var deserializer = new ByteArrayDeserializer();
-        Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "group.id", topic);
+        Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "group.id", topic + System.nanoTime());
         var consumer = new KafkaConsumer<>(config, deserializer, deserializer);
         consumer.subscribe(List.of(topic));
         long began = System.nanoTime();

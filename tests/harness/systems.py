@@ -125,7 +125,12 @@ class OttlaCluster(System):
 
 
 class KafkaCluster(System):
-    SETTINGS = ("log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=1000")
+    SETTINGS = (
+        "log.retention.check.interval.ms=1000",
+        "log.segment.delete.delay.ms=1000",
+        # Otherwise retention begins after 30 s, and the load fills the page cache meanwhile.
+        "log.initial.task.delay.ms=1000",
+    )
 
     def __init__(self, home: Path, count: int = 3, also: tuple[str, ...] = (), port: int | None = None) -> None:
         """Three brokers get min.insync.replicas=2 from benches/kafka. `also` are more settings."""
