@@ -650,6 +650,35 @@ fn only_a_later_incarnation_of_the_sole_voter_takes_over_its_log() {
 }
 
 #[tokio::test]
+async fn a_refused_truncation_suggests_a_rebuild_only_with_page_cache_durability() {
+    for page_cache in [false, true] {
+        let disk = MemDisk::inline();
+        let parts = open(&disk, LogConfig::default());
+        let (log, journal) = (parts.log, parts.journal);
+        let flusher = LogFlusher::new(parts.flusher, Arc::clone(&log), page_cache, Flaws::NONE);
+        let mut store = LogStore::new(Arc::clone(&log), Arc::clone(&journal), flusher);
+        bootstrap_single_voter(&store, ME).unwrap();
+        let last = log.state().last.unwrap();
+        store.flush_up_to(last.index).await.unwrap();
+        log.save_committed(last);
+
+        let error = store.truncate_after(None).await.unwrap_err().to_string();
+        let directory = ottla_log::directory(ID);
+        assert!(error.contains("the leader has lost them"), "{error}");
+        assert_eq!(error.contains(&directory), page_cache, "{error}");
+        assert_eq!(log.state().last, Some(last));
+
+        // The remedy is safe only if recovery notices the loss, so that the replica is replaced.
+        let (done, synced) = tokio::sync::oneshot::channel();
+        journal.sync(Box::new(move |outcome| drop(done.send(outcome))));
+        synced.await.unwrap().unwrap();
+        let disk = disk.crash_process();
+        disk.remove_dir_all(&directory).unwrap();
+        assert!(open(&disk, LogConfig::default()).recovered.forgotten);
+    }
+}
+
+#[tokio::test]
 async fn a_group_resumes_at_the_same_offset_after_a_repair_removes_corrupt_entries() {
     let disk = MemDisk::inline();
     let life = start_group(&disk).await;

@@ -98,8 +98,8 @@ pub enum LogError {
         /// The last entry of the log.
         last: Option<LogId>,
     },
-    /// A truncation would remove entries that are purged or known to be committed. This is a bug in
-    /// the caller. Nothing was changed.
+    /// A truncation would remove entries that are purged or known to be committed. Either the
+    /// leader has lost them, or the caller has a bug. Nothing was changed.
     #[error("cannot truncate from index {from}: entries up to {kept} are committed")]
     TruncateCommitted {
         /// The first index that the truncation would remove.
