@@ -62,6 +62,7 @@ pub(crate) async fn run(environment: Arc<Environment>, runtime: Arc<LinkRuntime>
             () = Box::pin(sync_schemas(environment, runtime, link)) => {}
         }
         runtime.forget(|_| true);
+        *runtime.unmirrored.lock() = None;
     }
 }
 

@@ -21,6 +21,7 @@ mod source_links;
 mod status;
 mod sync;
 mod tracker;
+mod unmirrored;
 
 pub use profiles::{ProfileDirectory, Profiles, SourceProfile};
 pub use service::Links;

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::environment::Environment;
 use crate::runtime::LinkRuntime;
+use crate::unmirrored;
 
 #[derive(Default, Deserialize, Serialize)]
 pub(crate) struct BrokerReport {
@@ -48,6 +49,7 @@ pub(crate) fn of(environment: &Environment, link: &str) -> BrokerReport {
             .into_iter()
             .map(|(task, it)| (task.to_owned(), it)),
     );
+    unmirrored::add_last_seen(environment, link, &mut report.syncs);
     report
 }
 

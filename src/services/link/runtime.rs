@@ -22,6 +22,8 @@ pub(crate) struct LinkRuntime {
     pub(crate) wake_finisher: Notify,
     /// The source's brokers, in case the bootstrap brokers are down.
     pub(crate) brokers: Mutex<Vec<String>>,
+    /// When the source's topics were last listed, and the selected ones that had no mirror.
+    pub(crate) unmirrored: Mutex<Option<(Instant, Vec<String>)>>,
     /// Held during an import of schemas.
     pub(crate) schema_import: tokio::sync::Mutex<()>,
     pub(crate) errors: Mutex<BTreeMap<&'static str, i64>>,

@@ -11,6 +11,7 @@ use crate::environment::{Environment, MirroredTopic};
 use crate::peers::{self, PeerRequest};
 use crate::report::{BrokerReport, show_phase};
 use crate::sync::configs::OVERCOMPACTED;
+use crate::unmirrored;
 
 pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
     let (topics, controller) = (
@@ -43,6 +44,9 @@ pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
         let progress = total.topics.remove(&it.id.to_string()).unwrap_or_default();
         of_mirror(link, it, progress)
     });
+    let syncs = syncs.unwrap_or_else(|| [("controller".to_owned(), unknown)].into());
+    // A working topics task knows which local topics the source has too.
+    let is_syncing = !link.is_paused && syncs.get("topics").is_some_and(|it| it.problem.is_none());
     LinkStatus {
         name: link.name.clone(),
         source_cluster: link.source_cluster.clone(),
@@ -62,7 +66,11 @@ pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
         shares_schemas: link.shares_schemas,
         may_share_producer_ids: environment.may_share_producer_ids(&link.name),
         first_producer_id: environment.read(|it| it.links().first_producer_id().0),
-        syncs: syncs.unwrap_or_else(|| [("controller".to_owned(), unknown)].into()),
+        syncs,
+        local_topics_warning: match is_syncing {
+            true => None,
+            false => unmirrored::local_warning(environment, link),
+        },
     }
 }
 

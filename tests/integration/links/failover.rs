@@ -442,3 +442,38 @@ fn retention_keeps_an_idle_gap_and_a_reversal_does_not_inherit_it_unasked() {
         "{described}"
     );
 }
+
+#[test]
+fn a_topic_without_a_mirror_is_named_while_the_source_is_down() {
+    const KNOWN: &str = "so their records are missing here: taken\n";
+    const POSSIBLE: &str = "its records are missing here: local, taken\n";
+    let mut pair = Pair::start();
+    run(&pair.target, "link create old --topics .* --exclude other");
+    pair.await_equal();
+    for topic in ["local", "other", "taken"] {
+        run(
+            &pair.target,
+            &format!("topic create {topic} --partitions 1"),
+        );
+    }
+    run(&pair.source, "topic create taken --partitions 1");
+    await_output(&pair.target, "link describe old", "taken already exists");
+
+    pair.source.kill();
+    eventually(
+        "the outage replaces the problem",
+        || attempt(&pair.target, "link describe old", "").1,
+        |it| !it.contains("already exists") && it.contains(KNOWN),
+    );
+    let (_, text) = attempt(&pair.target, "link failover old --all", "");
+    assert!(text.contains(KNOWN), "{text}");
+
+    pair.target.kill_and_restart();
+    await_output(&pair.target, "link describe old", "it is unknown which");
+    await_output(&pair.target, "link describe old", POSSIBLE);
+    // The second run only repeats the report.
+    for _ in 0..2 {
+        let (code, text) = attempt(&pair.target, "link failover old --all --apply", "");
+        assert!(code == Some(0) && text.contains(POSSIBLE), "{text}");
+    }
+}

@@ -230,6 +230,9 @@ pub struct LinkStatus {
     pub first_producer_id: i64,
     /// Its tasks by name.
     pub syncs: BTreeMap<String, SyncStatus>,
+    /// Names the local topics that may block a mirror, while topics are not being synced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_topics_warning: Option<String>,
 }
 
 impl LinkStatus {
@@ -285,6 +288,7 @@ impl LinkStatus {
         self.syncs
             .values()
             .flat_map(|it| it.warnings.clone())
+            .chain(self.local_topics_warning.clone())
             .chain(canceled)
             .collect()
     }

@@ -13,7 +13,7 @@ use crate::handover::Step;
 use crate::handover::failover::Limits;
 use crate::promotion::checks::SHARED_PRODUCER_IDS;
 use crate::promotion::steps;
-use crate::status;
+use crate::{status, unmirrored};
 
 const GAP_MAX: i64 = 1 << 40;
 /// A mirror that was caught up this recently has a source that may still be running.
@@ -83,6 +83,9 @@ pub(super) async fn decide(
         ]
         .concat();
     }
+    outcome
+        .warnings
+        .extend(unmirrored::local_warning(environment, &link));
 
     let highest = ProducerId(
         facts

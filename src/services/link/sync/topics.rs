@@ -36,6 +36,8 @@ pub(crate) struct NewMirrors<'a> {
     pub(crate) topics: Vec<(&'a str, &'a MetadataResponseTopic, Values)>,
     /// Why others cannot be mirrored.
     pub(crate) problems: Vec<String>,
+    /// The names of both kinds.
+    unmirrored: Vec<String>,
 }
 
 pub(crate) async fn discover<'a>(
@@ -76,7 +78,7 @@ pub(crate) async fn discover<'a>(
     });
     for (name, exists) in candidates {
         match links.copy_of(environment, name) {
-            Some(_) if links.is_mirror(name) => {}
+            Some(_) if links.is_mirror(name) => continue,
             _ if !exists => names.push(name.as_str()),
             Some(_) => new.problems.push(format!(
                 "topic {name} was promoted at the source, and is still writable here: run `ottla link reverse {}`",
@@ -89,6 +91,7 @@ pub(crate) async fn discover<'a>(
                 "topic {name} already exists in this cluster: stop its clients, export what you need and delete it here, or leave it out with --exclude"
             )),
         }
+        new.unmirrored.push(name.as_str().to_owned());
     }
     let mut configs = synced_configs(client, &names).await?;
     for name in names {
@@ -111,7 +114,9 @@ pub(crate) async fn sync(
     let NewMirrors {
         topics,
         mut problems,
+        unmirrored,
     } = discover(environment, link, client, &source).await?;
+    *environment.runtime(&link.name).unmirrored.lock() = Some((Instant::now(), unmirrored));
     // A mirror must not be readable before its DENY ACLs are here.
     if link.syncs_acls && !topics.is_empty() {
         super::acls::sync(environment, link, client).await?;

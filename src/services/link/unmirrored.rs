@@ -1,0 +1,66 @@
+//! Names the selected topics that have no mirror, without contacting the source.
+
+use std::collections::BTreeMap;
+
+use ottla_admin_client::links::SyncStatus;
+use ottla_state::links::Link;
+use ottla_state::metadata::ClusterMetadata;
+
+use crate::environment::{Environment, selector};
+use crate::runtime::millis_since;
+
+/// Adds what this broker last saw at the source to the warnings of the topics task.
+pub(crate) fn add_last_seen(
+    environment: &Environment,
+    link: &str,
+    syncs: &mut BTreeMap<String, SyncStatus>,
+) {
+    let runtime = environment.runtime(link);
+    let seen = runtime.unmirrored.lock().clone();
+    let Some((at, names)) = seen else {
+        if let Some(task) = syncs.get_mut("topics") {
+            task.warnings.push(
+                "it is unknown which of the source's topics have no mirror, because this controller leader has not listed them yet".to_owned(),
+            );
+        }
+        return;
+    };
+    let link = environment.read(|it| it.links().get(link).cloned());
+    if let Some(names) = link.and_then(|it| list(environment, &it, names)) {
+        // A paused link has no such task.
+        let paused = SyncStatus {
+            age_ms: millis_since(at),
+            ..Default::default()
+        };
+        let task = syncs.entry("topics".to_owned()).or_insert(paused);
+        task.warnings.push(format!(
+            "these topics of the source have no mirror, so their records are missing here: {names}"
+        ));
+    }
+}
+
+/// Warns of the local topics that would block a mirror. This needs only the metadata.
+pub(crate) fn local_warning(environment: &Environment, link: &Link) -> Option<String> {
+    let names = environment.read(|it| Vec::from_iter(it.topics().map(|it| it.name.clone())));
+    let names = list(environment, link, names)?;
+    Some(format!(
+        "these local topics match the link but are not its mirrors, so if the source has them too, its records are missing here: {names}"
+    ))
+}
+
+/// Joins the names that the link selects and has no mirror of, if there are any.
+fn list(environment: &Environment, link: &Link, mut names: Vec<String>) -> Option<String> {
+    environment.read(|it| names.retain(|name| !is_mirror(it, link, name)));
+    if !names.is_empty() {
+        let is_selected = selector(link).ok()?;
+        names.retain(|it| is_selected(it.as_str()));
+    }
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+fn is_mirror(metadata: &ClusterMetadata, link: &Link, name: &str) -> bool {
+    metadata
+        .topic(name)
+        .and_then(|it| metadata.links().mirror(it.id))
+        .is_some_and(|it| it.link == link.name)
+}
