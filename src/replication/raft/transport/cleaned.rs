@@ -12,6 +12,7 @@ use ottla_log::disk::Lane;
 use ottla_log::{Checkpoint, Log};
 use ottla_net::BoxFuture;
 use ottla_protocol::batch::crc32c;
+use tokio::time::timeout;
 use tonic::Status;
 
 use super::proto;
@@ -20,6 +21,8 @@ use crate::node::Node;
 
 /// The maximum size of a chunk. A chunk always contains at least one entry, even a larger one.
 const LENT_BYTES: u64 = 1 << 20;
+/// The timeout for reading a chunk. It is long because a failure discards the whole copy.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a replica waits before it rejects a snapshot, because the leader retries immediately.
 const REFUSE_AFTER: Duration = Duration::from_secs(1);
 
@@ -31,11 +34,13 @@ pub(super) async fn lend(
     range: Range<Offset>,
 ) -> Result<proto::LendCleanedReply, Status> {
     let (group, disk) = (log.id(), log.disk());
-    let lent = on_disk(&disk, Lane::Read, move || {
+    let read = on_disk(&disk, Lane::Read, move || {
         log.read_cleaned_chunk(range, LENT_BYTES)
-    })
-    .await;
-    let lent = lent.map_err(|error| Status::unavailable(error.to_string()))?;
+    });
+    let lent = timeout(READ_TIMEOUT, read)
+        .await
+        .map_err(|_| Status::unavailable("its disk did not respond"))?
+        .map_err(|error| Status::unavailable(error.to_string()))?;
     let CleanedChunk {
         entries,
         next,
@@ -58,8 +63,8 @@ pub(super) async fn lend(
     })
 }
 
-/// Fetches a chunk from another replica. There is no timeout, because the sender may be heavily
-/// throttled. The connection's keep-alive pings fail the call if the peer dies.
+/// Fetches a chunk from another replica. The timeout is in [`lend`], because only the sender can
+/// tell a hung disk from its throttle. Keep-alive pings fail the call if the peer dies.
 async fn borrow(node: &Node, lender: Target, range: Range<Offset>) -> Result<CleanedChunk, String> {
     let broker = lender.replica.broker;
     let link = node
@@ -186,4 +191,45 @@ pub(super) async fn copy_for_snapshot(
         tracing::info!(%partition, %leader, %end, "copied compacted segments because this replica was behind the start of the leader's Raft log");
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use ottla_log::disk::Job;
+    use ottla_log::disk::mem_disk::MemDisk;
+
+    use super::*;
+    use crate::cluster_kit::{Cluster, ID, replica};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_to_a_peer_with_a_hung_disk_fails() {
+        static IS_HUNG: AtomicBool = AtomicBool::new(false);
+        let disk = MemDisk::with_defer(Arc::new(|lane: Lane, job: Job| {
+            if lane == Lane::Read && IS_HUNG.load(Ordering::Relaxed) {
+                // Dropping the job would fail the read.
+                std::mem::forget(job);
+            } else {
+                job();
+            }
+        }));
+        let mut cluster = Cluster::start(3, 3).await;
+        cluster.kill(2).await;
+        cluster.nodes.get_mut(&2).unwrap().disk = disk;
+        cluster.boot(2).await;
+        let term = cluster.elect(1).await;
+        cluster.propose(1, term, "record").await.unwrap();
+        cluster
+            .until("broker 2 has applied it", |it| {
+                it.applied_state(2)
+                    .is_some_and(|seen| seen.next_offset == Offset(1))
+            })
+            .await;
+
+        IS_HUNG.store(true, Ordering::Relaxed);
+        let call = cleaned_end(cluster.node(1), ID, replica(2));
+        let why = timeout(READ_TIMEOUT * 2, call).await.unwrap().unwrap_err();
+        assert!(why.contains("its disk did not respond"), "{why}");
+    }
 }
