@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
-use std::os::unix::fs::FileTypeExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -132,6 +132,14 @@ impl Output {
             .is_ok_and(|it| it.file_type().is_fifo())
     }
 
+    /// Returns whether the output is `/dev/null`, which Rust also opens in place of a closed one.
+    pub(super) fn is_discarded(&self) -> bool {
+        self.file.metadata().is_ok_and(|it| {
+            it.file_type().is_char_device()
+                && std::fs::metadata("/dev/null").is_ok_and(|null| null.rdev() == it.rdev())
+        })
+    }
+
     /// Returns whether the output is a pipe from which at least one byte has been read.
     pub(super) fn has_been_read(&self) -> bool {
         // In this order, a concurrent write cannot look like a read.
@@ -228,6 +236,14 @@ mod tests {
     use std::io::Read;
 
     use super::*;
+
+    #[test]
+    fn only_the_null_device_counts_as_discarded() {
+        let is_discarded = |file: File| Output::of(file).unwrap().is_discarded();
+        assert!(is_discarded(File::open("/dev/null").unwrap()));
+        assert!(!is_discarded(File::open("/dev/urandom").unwrap()));
+        assert!(!is_discarded(tempfile::tempfile().unwrap()));
+    }
 
     #[tokio::test]
     async fn a_part_of_a_record_counts_as_a_read() {

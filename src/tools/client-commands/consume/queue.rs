@@ -36,6 +36,12 @@ pub(super) async fn run(
     decoder: Decoder,
     out: Output,
 ) -> Result<(), Failure> {
+    // This is no error, because scripts drain queues into /dev/null on purpose.
+    if out.is_discarded() {
+        notice!(
+            "ottla: warning: standard output is closed or /dev/null, so records are accepted unread"
+        );
+    }
     let member = uuid::Uuid::new_v4().to_string();
     let mut printer = QueuePrinter {
         args,
