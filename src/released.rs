@@ -1,4 +1,5 @@
 //! The module tree that releases up to 0.2.0 exported, with the deprecated names of renamed items.
+//! `tests/integration/released_paths.rs` lists the exceptions.
 //!
 //! Every item is listed by name, so a new `pub` item in an internal crate is not exported. When an
 //! item is renamed or moved, keep its path here. Deprecated names of methods are in the

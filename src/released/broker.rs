@@ -2,6 +2,10 @@
 
 pub use ottla_broker::{Broker, BrokerError, Env, Tuning, check_audit};
 
+pub mod blocking {
+    #[deprecated(note = "moved to `raft::blocking`")]
+    pub use ottla_flush::blocking::{DiskStopped, on_disk};
+}
 pub mod identity {
     pub use ottla_broker::identity::{
         DataDir, FORMAT_VERSION, Identity, IdentityError, InitialIdentity, InspectedDataDir,
@@ -16,6 +20,10 @@ pub mod identity {
     pub type Inspected = ottla_broker::identity::InspectedDataDir;
     #[deprecated(note = "renamed to `replace_run_record`")]
     pub use ottla_broker::identity::replace_run_record as replace_life;
+    #[deprecated(note = "renamed to `DataDir`")]
+    pub type Home = ottla_broker::identity::DataDir;
+    #[deprecated(note = "renamed to `LastRun`")]
+    pub type Life = ottla_broker::identity::LastRun;
 }
 pub mod repair {
     pub use ottla_broker::repair::{CorruptLog, RepairError, RepairOptions, RepairReport, repair};

@@ -2,6 +2,9 @@
 
 pub use ottla_cli::{Cli, run, run_with_version};
 
+#[deprecated(note = "moved to `cli::exit`")]
+pub use ottla_cli_common::exit::Exit;
+
 pub mod acl {
     pub use ottla_client_commands::acl::{Args, run};
 }
@@ -26,6 +29,10 @@ pub mod client {
     pub type Found = ottla_client::ListedOffset;
     #[deprecated(note = "renamed to `TransactionManager`")]
     pub type Transactor = ottla_client::TransactionManager;
+    #[deprecated(note = "renamed to `OffsetSpec`")]
+    pub use ottla_client::OffsetSpec as ListOffsets;
+    #[deprecated(note = "renamed to `group_by_leader`")]
+    pub use ottla_client::group_by_leader as by_leader;
 
     pub mod aborted {
         pub use ottla_client::aborted::AbortedBatchFilter;
@@ -52,6 +59,9 @@ pub mod connect {
         run, seconds, setting,
     };
     pub use ottla_cli_common::output::stream::{print_json, print_table, print_text};
+
+    #[deprecated(note = "renamed to `finish`")]
+    pub use ottla_cli_common::connect::finish as end;
 }
 pub mod consume {
     pub use ottla_client_commands::consume::{Args, run};
@@ -60,7 +70,7 @@ pub mod data_dir {
     pub use ottla_cli::data_dir::open;
 }
 pub mod dev {
-    pub use ottla_cli::dev::{Args, run};
+    pub use ottla_cli::dev::{Args, DevError, run};
 }
 pub mod doctor {
     pub use ottla_cli::doctor::{Args, run};
@@ -115,6 +125,10 @@ pub mod schema {
 }
 pub mod serve {
     pub use ottla_cli::serve::{Args, run};
+}
+pub mod stopped {
+    #[deprecated(note = "moved to `cli::data_dir`")]
+    pub use ottla_cli::data_dir::open;
 }
 pub mod support {
     pub use ottla_cli::support::{Args, run};

@@ -13,6 +13,8 @@ pub use ottla_rpc::ElectionOutcome as Elected;
 pub type Hello = ottla_rpc::HelloResponse;
 #[deprecated(note = "renamed to `JoinOutcome`")]
 pub use ottla_rpc::JoinOutcome as Joined;
+#[deprecated(note = "renamed to `MembershipHandler`")]
+pub use ottla_rpc::MembershipHandler as Desk;
 
 pub mod bootstrap {
     pub use ottla_rpc::bootstrap::{BootstrapError, BootstrapStep, misdirected, step};
@@ -27,6 +29,15 @@ pub mod calls {
         CallFailed, append_audit, await_applied, barrier, change, elect, hello, join, make_ready,
         quorum,
     };
+}
+pub mod desk {}
+pub mod founding {
+    #[deprecated(note = "renamed to `cluster::bootstrap::BootstrapError`")]
+    pub use ottla_rpc::bootstrap::BootstrapError as Trouble;
+    #[deprecated(note = "renamed to `cluster::bootstrap::BootstrapStep`")]
+    pub use ottla_rpc::bootstrap::BootstrapStep as Step;
+    #[deprecated(note = "moved to `cluster::bootstrap`")]
+    pub use ottla_rpc::bootstrap::step;
 }
 pub mod membership_service {}
 pub mod port {

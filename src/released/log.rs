@@ -35,6 +35,18 @@ pub type Gaps = ottla_log::RepairPlan;
 pub use ottla_log::OnlineRepairError as MendError;
 #[deprecated(note = "renamed to `DeletedSegments`")]
 pub type Deleted = ottla_log::DeletedSegments;
+#[deprecated(note = "renamed to `Checkpoint`")]
+pub type Descriptor = ottla_log::Checkpoint;
+#[deprecated(note = "renamed to `FlushedPoint`")]
+pub type Mark = ottla_log::FlushedPoint;
+#[deprecated(note = "renamed to `FilePosition`")]
+pub type Place = ottla_log::FilePosition;
+#[deprecated(note = "renamed to `ScrubPosition`")]
+pub type ScrubPlace = ottla_log::ScrubPosition;
+#[deprecated(note = "renamed to `ScrubResult`")]
+pub type Scrubbed = ottla_log::ScrubResult;
+#[deprecated(note = "renamed to `CorruptionHandler`")]
+pub use ottla_log::CorruptionHandler as Tender;
 
 pub mod checkpoint {
     pub use ottla_log::checkpoint::{Checkpoint, FilePosition, FlushedPoint};
@@ -57,6 +69,14 @@ pub mod cleaned {
     pub type Step = ottla_log::cleaned::CleanerStep;
     #[deprecated(note = "renamed to `SegmentSwap`")]
     pub type Swap = ottla_log::cleaned::SegmentSwap;
+}
+pub mod descriptor {
+    #[deprecated(note = "renamed to `log::checkpoint::Checkpoint`")]
+    pub type Descriptor = ottla_log::checkpoint::Checkpoint;
+    #[deprecated(note = "renamed to `log::checkpoint::FlushedPoint`")]
+    pub type Mark = ottla_log::checkpoint::FlushedPoint;
+    #[deprecated(note = "renamed to `log::checkpoint::FilePosition`")]
+    pub type Place = ottla_log::checkpoint::FilePosition;
 }
 pub mod disk {
     pub use ottla_log::disk::{DirEntry, Disk, DiskFile, FileSize, Job, Lane, Open, Space};

@@ -4,6 +4,8 @@ pub use ottla_state::{CommittedEntry, MachineError, Payload, StateMachine};
 
 #[deprecated(note = "renamed to `CommittedEntry`")]
 pub use ottla_state::CommittedEntry as Committed;
+#[deprecated(note = "renamed to `Payload`")]
+pub use ottla_state::Payload as What;
 #[deprecated(note = "renamed to `StateMachine`")]
 pub use ottla_state::StateMachine as Machine;
 
@@ -50,12 +52,16 @@ pub mod controller {
     pub type Refusal = ottla_state::metadata::ControllerError;
     #[deprecated(note = "renamed to `ClusterMetadata`")]
     pub type Controller = ottla_state::metadata::ClusterMetadata;
+    #[deprecated(note = "renamed to `PendingReassignment`")]
+    pub type Moving = ottla_state::metadata::PendingReassignment;
 
     pub mod balance {
         pub use ottla_state::metadata::balance::{Availability, CONCURRENT_REASSIGNMENTS_MAX};
 
         #[deprecated(note = "renamed to `CONCURRENT_REASSIGNMENTS_MAX`")]
         pub use ottla_state::metadata::balance::CONCURRENT_REASSIGNMENTS_MAX as MOVES_AT_ONCE;
+        #[deprecated(note = "renamed to `Availability`")]
+        pub type Presence = ottla_state::metadata::balance::Availability;
     }
     pub mod brokers {
         pub use ottla_state::metadata::brokers::{BOOTSTRAP_INCARNATION, JoinDecision};
@@ -93,6 +99,7 @@ pub mod controller {
         #[deprecated(note = "renamed to `ClusterVersion`")]
         pub use ottla_state::metadata::cluster_version::ClusterVersion as Level;
     }
+    pub mod loss {}
     pub mod lost_majority {
         pub use ottla_state::metadata::lost_majority::RemainingReplicas;
 
@@ -107,6 +114,8 @@ pub mod controller {
 
         #[deprecated(note = "renamed to `PendingReassignment`")]
         pub type PendingMove = ottla_state::metadata::membership::PendingReassignment;
+        #[deprecated(note = "renamed to `PendingReassignment`")]
+        pub type Moving = ottla_state::metadata::membership::PendingReassignment;
     }
     pub mod names {
         pub use ottla_state::metadata::names::{
@@ -126,6 +135,8 @@ pub mod controller {
 
         #[deprecated(note = "renamed to `OngoingReassignment`")]
         pub type Reassigning = ottla_state::metadata::reassign::OngoingReassignment;
+        #[deprecated(note = "renamed to `ReassignmentRequest`")]
+        pub type Reassignment = ottla_state::metadata::reassign::ReassignmentRequest;
     }
     pub mod record {
         pub use ottla_state::metadata::record::{
@@ -180,6 +191,13 @@ pub mod groups {
         pub use ottla_state::groups::classic::{
             Group, JoinRequest, MemberIdentity, State, SyncRequest,
         };
+
+        #[deprecated(note = "renamed to `JoinRequest`")]
+        pub type Join = ottla_state::groups::classic::JoinRequest;
+        #[deprecated(note = "renamed to `MemberIdentity`")]
+        pub type MemberOf = ottla_state::groups::classic::MemberIdentity;
+        #[deprecated(note = "renamed to `SyncRequest`")]
+        pub type Sync = ottla_state::groups::classic::SyncRequest;
     }
     pub mod consumer {
         pub use ottla_state::groups::consumer::{Group, GroupError, Heartbeat, State, compile};
@@ -189,9 +207,15 @@ pub mod groups {
 
         pub mod assignor {
             pub use ottla_state::groups::consumer::assignor::{Assignor, Subscriber};
+
+            #[deprecated(note = "renamed to `Subscriber`")]
+            pub use ottla_state::groups::consumer::assignor::Subscriber as Reader;
         }
         pub mod heartbeat {
             pub use ottla_state::groups::consumer::heartbeat::{Heartbeat, PendingHeartbeat};
+
+            #[deprecated(note = "renamed to `PendingHeartbeat`")]
+            pub type Beat = ottla_state::groups::consumer::heartbeat::PendingHeartbeat;
         }
         pub mod record {
             pub use ottla_state::groups::consumer::record::{
@@ -201,17 +225,27 @@ pub mod groups {
                 partitions_value, record, tombstone,
             };
 
+            #[deprecated(note = "renamed to `AssignedPartitions`")]
+            pub use ottla_state::groups::consumer::record::AssignedPartitions as Given;
             #[deprecated(note = "renamed to `assigned_of`")]
             pub use ottla_state::groups::consumer::record::assigned_of as given_of;
             #[deprecated(note = "renamed to `assigned_value`")]
             pub use ottla_state::groups::consumer::record::assigned_value as given_value;
         }
     }
+    pub mod coordinator {
+        #[deprecated(note = "renamed to `machine::groups::shard::GroupShard`")]
+        pub type Coordinator = ottla_state::groups::shard::GroupShard;
+    }
     pub mod offsets {
         pub use ottla_state::groups::offsets::{ExpiryCursor, OffsetCommit, OffsetReader};
 
         #[deprecated(note = "renamed to `OffsetCommit`")]
         pub type Commit = ottla_state::groups::offsets::OffsetCommit;
+        #[deprecated(note = "renamed to `ExpiryCursor`")]
+        pub use ottla_state::groups::offsets::ExpiryCursor as After;
+        #[deprecated(note = "renamed to `OffsetReader`")]
+        pub type ReaderOf = ottla_state::groups::offsets::OffsetReader;
     }
     pub mod record {
         pub use ottla_state::groups::record::{
@@ -240,6 +274,10 @@ pub mod groups {
         #[deprecated(note = "renamed to `VerifiedTransaction`")]
         pub type Verified = ottla_state::groups::transactional::VerifiedTransaction;
     }
+}
+pub mod keyed {
+    #[deprecated(note = "moved to `machine::last_values`")]
+    pub use ottla_state::last_values::LastValues;
 }
 pub mod last_values {
     pub use ottla_state::last_values::LastValues;
@@ -334,6 +372,8 @@ pub mod producer_state {
     pub type Expired = ottla_state::producer_state::ExpiredProducer;
     #[deprecated(note = "renamed to `IdleProducerTracker`")]
     pub type ExpiryWatch = ottla_state::producer_state::IdleProducerTracker;
+    #[deprecated(note = "renamed to `PendingBatches`")]
+    pub type Overlay = ottla_state::producer_state::PendingBatches;
 }
 pub mod queues {
     pub use ottla_state::queues::{
@@ -354,6 +394,10 @@ pub mod schemas {
 pub mod shard {
     pub use ottla_state::shard::{Effects, Loading, Moment, Now, Record, Shard, Ticket};
 }
+pub mod state_bytes {
+    #[deprecated(note = "moved to `machine::state_codec`")]
+    pub use ottla_state::state_codec::{Reader, StateError, Writer};
+}
 pub mod state_codec {
     pub use ottla_state::state_codec::{Reader, StateError, Writer};
 }
@@ -367,8 +411,12 @@ pub mod topic_config {
 
     #[deprecated(note = "renamed to `ConfigType`")]
     pub use ottla_state::topic_config::ConfigType as Kind;
+    #[deprecated(note = "renamed to `ConfigValue`")]
+    pub use ottla_state::topic_config::ConfigValue as Found;
     #[deprecated(note = "renamed to `InvalidConfig`")]
     pub use ottla_state::topic_config::InvalidConfig as Invalid;
+    #[deprecated(note = "renamed to `Validator`")]
+    pub use ottla_state::topic_config::Validator as Valid;
 
     pub mod tiering {
         pub use ottla_state::topic_config::tiering::{

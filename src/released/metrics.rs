@@ -26,6 +26,8 @@ pub type ProcessFigures = ottla_metrics::ProcessStats;
 pub type TransactionFigures = ottla_metrics::TransactionStats;
 #[deprecated(note = "renamed to `NamedCode`")]
 pub use ottla_metrics::NamedCode as Named;
+#[deprecated(note = "renamed to `GroupPosition`")]
+pub type Standing = ottla_metrics::GroupPosition;
 
 pub mod otlp {
     pub use ottla_metrics::otlp::{rejected, request};

@@ -5,6 +5,9 @@ pub use ottla_net::{
     descriptor_limit,
 };
 
+#[deprecated(note = "renamed to `PeerClosed`")]
+pub use ottla_net::PeerClosed as Probe;
+
 pub mod tls_error {
     pub use ottla_net::tls_error::{cause, explain, reject_certificate};
 }

@@ -13,6 +13,9 @@ pub mod batch {
         RecordError, advance_sequence, assemble, check_client_header, crc_matches, crc32c,
         stamp_crc,
     };
+
+    #[deprecated(note = "moved to `protocol::record_check`")]
+    pub use ottla_protocol::record_check::check_client_batch;
 }
 pub mod compression {
     pub use ottla_protocol::compression::{Compression, CompressionError, ZSTD_WINDOW_LOG_MAX};
@@ -497,6 +500,9 @@ pub mod primitive {
     pub use ottla_protocol::primitive::{
         DecodeError, EncodeError, MAX_TAGS, Reader, SPLICE_MIN_BYTES, Source, WireContext, Writer,
     };
+
+    #[deprecated(note = "renamed to `WireContext`")]
+    pub type At = ottla_protocol::primitive::WireContext;
 }
 pub mod record {
     pub use ottla_protocol::record::{
@@ -505,6 +511,8 @@ pub mod record {
         take_keyed,
     };
 
+    #[deprecated(note = "moved to `protocol::batch`")]
+    pub use ottla_protocol::batch::RecordError;
     #[deprecated(note = "renamed to `KeyedRecord`")]
     pub use ottla_protocol::record::KeyedRecord as Keyed;
 }

@@ -38,12 +38,21 @@ pub mod liveness {
         LeadershipVersion, LeaseInputs, Liveness, PROMISE, RELAY_EVERY, Reached, Relay,
         SUSPECT_AFTER, Stand,
     };
+
+    #[deprecated(note = "renamed to `LeaseInputs`")]
+    pub type Footing = ottla_raft::liveness::LeaseInputs;
 }
 pub mod log_store {
     pub use ottla_raft::log_store::LogStore;
 }
 pub mod node {
     pub use ottla_raft::node::{CachedLease, FollowerVersion, Node, ServingHook};
+}
+pub mod refound {
+    #[deprecated(note = "renamed to `raft::unclean_recovery::recover_as_only_voter`")]
+    pub use ottla_raft::unclean_recovery::recover_as_only_voter as go_on_alone;
+    #[deprecated(note = "moved to `raft::unclean_recovery`")]
+    pub use ottla_raft::unclean_recovery::{logged_voters, stored_voters};
 }
 pub mod reserve {
     pub use ottla_raft::reserve::{Purpose, reserve};
@@ -59,6 +68,15 @@ pub mod transport {
         Groups, MESSAGE_BYTES_MAX, PROTOCOL, Peers, ReplicaHandle, ReplicaState, VoteKind,
         VotePolicy,
     };
+
+    #[deprecated(note = "renamed to `ReplicaHandle`")]
+    pub use ottla_raft::transport::ReplicaHandle as Member;
+    #[deprecated(note = "renamed to `VoteKind`")]
+    pub use ottla_raft::transport::VoteKind as Asked;
+    #[deprecated(note = "renamed to `ReplicaState`")]
+    pub type Standing = ottla_raft::transport::ReplicaState;
+    #[deprecated(note = "renamed to `VotePolicy`")]
+    pub use ottla_raft::transport::VotePolicy as Votes;
 
     pub mod beats {
         pub use ottla_raft::transport::beats::{BeatThread, is_for_beats};
@@ -76,6 +94,15 @@ pub mod transport {
         pub use ottla_raft::transport::groups::{
             Answers, Behind, Groups, ReplicaHandle, ReplicaState, VoteKind, VotePolicy,
         };
+
+        #[deprecated(note = "renamed to `ReplicaHandle`")]
+        pub use ottla_raft::transport::groups::ReplicaHandle as Member;
+        #[deprecated(note = "renamed to `VoteKind`")]
+        pub use ottla_raft::transport::groups::VoteKind as Asked;
+        #[deprecated(note = "renamed to `ReplicaState`")]
+        pub type Standing = ottla_raft::transport::groups::ReplicaState;
+        #[deprecated(note = "renamed to `VotePolicy`")]
+        pub use ottla_raft::transport::groups::VotePolicy as Votes;
     }
     pub mod lending {
         pub use ottla_raft::transport::lending::{End, borrow, end};

@@ -10,6 +10,9 @@ pub use ottla_server::ACCEPT_BACKOFF as ACCEPT_REST;
 
 pub mod brokers {
     pub use ottla_server::brokers::BrokerEndpoint;
+
+    #[deprecated(note = "renamed to `BrokerEndpoint`")]
+    pub type Reachable = ottla_server::brokers::BrokerEndpoint;
 }
 pub mod call {
     pub use ottla_server::call::Call;
@@ -24,9 +27,17 @@ pub mod configs {
 
     pub use ottla_protocol::extension::SUPER_USERS;
 }
-pub mod connection {}
+pub mod connection {
+    #[deprecated(note = "renamed to `server::reply::ReplySlot`")]
+    pub use ottla_server::reply::ReplySlot as Slot;
+    #[deprecated(note = "moved to `server::reply`")]
+    pub use ottla_server::reply::{ConnectionError, Reply};
+}
 pub mod dispatch {
     pub use ottla_server::dispatch::Peer;
+
+    #[deprecated(note = "moved to `server::call`")]
+    pub use ottla_server::call::Call;
 }
 pub mod error {
     pub use ottla_server::error::{
@@ -174,6 +185,12 @@ pub mod handlers {
         pub type Finished = ottla_server::handlers::fetch_session::SessionResponse;
         #[deprecated(note = "renamed to `FetchSessionCache`")]
         pub type Sessions = ottla_server::handlers::fetch_session::FetchSessionCache;
+        #[deprecated(note = "renamed to `SessionRequest`")]
+        pub type Ask = ottla_server::handlers::fetch_session::SessionRequest;
+        #[deprecated(note = "renamed to `PendingFetch`")]
+        pub use ottla_server::handlers::fetch_session::PendingFetch as Ticket;
+        #[deprecated(note = "renamed to `FetchPosition`")]
+        pub type Want = ottla_server::handlers::fetch_session::FetchPosition;
     }
     pub mod find_coordinator {
         pub use ottla_server::handlers::find_coordinator::handle;
@@ -282,6 +299,9 @@ pub mod log_limiter {
 }
 pub mod memory {
     pub use ottla_server::memory::{MemoryPermit, RequestMemory, Stopping};
+
+    #[deprecated(note = "renamed to `MemoryPermit`")]
+    pub type Held = ottla_server::memory::MemoryPermit;
 }
 pub mod parsed_schemas {
     pub use ottla_server::parsed_schemas::{ParsedSchemas, dependencies};

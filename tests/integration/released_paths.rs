@@ -1,5 +1,12 @@
-//! Every public path of the releases up to 0.2.0. The compiler is the check: never remove a name
-//! from this file.
+//! The public paths of the releases up to 0.2.0. The compiler checks that they resolve, but not
+//! their signatures, fields or methods. Never remove a name from this file.
+//!
+//! Five paths of the first 0.1.0 build (`5cbd310`) have been missing since the second (`512a19d`):
+//! - Removed: `log::retention::purge_point`, `protocol::batch::stamp_log_append_time` and
+//!   `protocol::record::walk`.
+//! - Private: `server::connection::serve` and `server::dispatch::dispatch`.
+//!
+//! Items that need a test feature of an internal crate, such as `replica::test_kit`, are not kept.
 
 #![allow(
     deprecated,
@@ -12,11 +19,12 @@ use ottla::admin::{
     Console as _, Health as _, PeerAddress as _, SMALL_BODY_BYTES as _, announced_bytes as _,
     serve as _,
 };
+use ottla::broker::blocking::{DiskStopped as _, on_disk as _};
 use ottla::broker::identity::{
-    DataDir as _, FORMAT_VERSION as _, Founding as _, Identity as _, IdentityError as _,
-    InitialIdentity as _, Inspected as _, InspectedDataDir as _, LastRun as _, LifeState as _,
-    RunState as _, announce as _, directory as _, inspect as _, replace as _, replace_life as _,
-    replace_run_record as _, stored as _,
+    DataDir as _, FORMAT_VERSION as _, Founding as _, Home as _, Identity as _, IdentityError as _,
+    InitialIdentity as _, Inspected as _, InspectedDataDir as _, LastRun as _, Life as _,
+    LifeState as _, RunState as _, announce as _, directory as _, inspect as _, replace as _,
+    replace_life as _, replace_run_record as _, stored as _,
 };
 use ottla::broker::repair::{
     CorruptLog as _, Damaged as _, RepairError as _, RepairOptions as _, RepairReport as _,
@@ -40,23 +48,24 @@ use ottla::cli::client::sender::{AckedRecords as _, Batch as _, Sender as _};
 use ottla::cli::client::{
     Acknowledge as _, AcquiredRecord as _, Batches as _, BatchesError as _, CLIENT_ID as _,
     Client as _, ClientError as _, Connection as _, Credentials as _, Endpoint as _, Found as _,
-    ListedOffset as _, LocalRoute as _, Login as _, OffsetSpec as _, RETRY_PAUSE as _,
-    ReadFrameError as _, SOURCE_TOPIC as _, ShareConsumer as _, SharedClient as _, Shortcut as _,
-    Stream as _, TOPIC_RESOURCE as _, TransactionCoordinator as _, TransactionManager as _,
-    Transactor as _, Versions as _, fetch_request as _, group_by_leader as _, newest as _,
-    read_frame as _, read_secret as _, secret as _, take_frame as _,
+    ListOffsets as _, ListedOffset as _, LocalRoute as _, Login as _, OffsetSpec as _,
+    RETRY_PAUSE as _, ReadFrameError as _, SOURCE_TOPIC as _, ShareConsumer as _,
+    SharedClient as _, Shortcut as _, Stream as _, TOPIC_RESOURCE as _,
+    TransactionCoordinator as _, TransactionManager as _, Transactor as _, Versions as _,
+    by_leader as _, fetch_request as _, group_by_leader as _, newest as _, read_frame as _,
+    read_secret as _, secret as _, take_frame as _,
 };
 use ottla::cli::cluster::{Args as _, run as _};
 use ottla::cli::completion::{Args as _, run as _};
 use ottla::cli::config::{Args as _, LoadError as _, environment as _, load as _, run as _};
 use ottla::cli::connect::{
     Brokers as _, Connect as _, DEFAULT_PORT as _, DEFAULT_TIMEOUT as _, Failure as _, Format as _,
-    brokers as _, config as _, finish as _, print_json as _, print_table as _, print_text as _,
-    run as _, seconds as _, setting as _,
+    brokers as _, config as _, end as _, finish as _, print_json as _, print_table as _,
+    print_text as _, run as _, seconds as _, setting as _,
 };
 use ottla::cli::consume::{Args as _, run as _};
 use ottla::cli::data_dir::open as _;
-use ottla::cli::dev::{Args as _, run as _};
+use ottla::cli::dev::{Args as _, DevError as _, run as _};
 use ottla::cli::doctor::{Args as _, run as _};
 use ottla::cli::escape::{escape as _, unescape as _};
 use ottla::cli::exit::Exit as _;
@@ -75,6 +84,7 @@ use ottla::cli::quota::{Args as _, run as _};
 use ottla::cli::repair::{Args as _, run as _};
 use ottla::cli::schema::{Args as _, run as _};
 use ottla::cli::serve::{Args as _, run as _};
+use ottla::cli::stopped::open as _;
 use ottla::cli::support::{Args as _, run as _};
 use ottla::cli::top::{Args as _, run as _};
 use ottla::cli::topic::{Args as _, run as _};
@@ -85,7 +95,7 @@ use ottla::cli::value::{
     name as _, normalize_path as _, number as _, one_of as _, shell_quote as _, shown as _,
     topic as _, transactional_id as _, user as _, with_lenient_parsing as _, word as _,
 };
-use ottla::cli::{Cli as _, run as _, run_with_version as _};
+use ottla::cli::{Cli as _, Exit as _, run as _, run_with_version as _};
 use ottla::clock::{Clock as _, SystemClock as _};
 use ottla::cluster::bootstrap::{
     BootstrapError as _, BootstrapStep as _, Step as _, Trouble as _, misdirected as _, step as _,
@@ -94,7 +104,8 @@ use ottla::cluster::calls::{
     CallFailed as _, append_audit as _, await_applied as _, barrier as _, change as _, elect as _,
     hello as _, join as _, make_ready as _, quorum as _,
 };
-use ottla::cluster::membership_service as _;
+use ottla::cluster::desk as _;
+use ottla::cluster::founding::{Step as _, Trouble as _, step as _};
 use ottla::cluster::port::{Services as _, serve as _};
 use ottla::cluster::queue_calls::{
     APPEND_TIMEOUT as _, PARTITIONS_PER_CALL as _, QueueAction as _, QueueHandler as _,
@@ -109,6 +120,7 @@ use ottla::cluster::{
     HelloResponse as _, Introduction as _, JoinOutcome as _, Joined as _, MembershipHandler as _,
     PROTOCOL as _, Peer as _, Quorum as _, QuorumMember as _,
 };
+use ottla::cluster::{Desk as _, membership_service as _};
 use ottla::config::lenient::{
     NotText as _, TextDecodeError as _, address as _, decode as _, describe_confusable as _,
     is_dash as _, list as _, normalize_dashes as _, number as _, strip_scheme as _, unquoted as _,
@@ -158,6 +170,7 @@ use ottla::log::cleaned::{
     CleanerPass as _, CleanerStep as _, Cleaning as _, CompactionTarget as _, Dirty as _,
     DirtyStats as _, Lent as _, Pass as _, SegmentSwap as _, Step as _, Swap as _,
 };
+use ottla::log::descriptor::{Descriptor as _, Mark as _, Place as _};
 use ottla::log::disk::mem_disk::{Counters as _, Defer as _, MemDisk as _};
 use ottla::log::disk::mmap::{MmapDisk as _, MmapOptions as _, files_max as _};
 use ottla::log::disk::{
@@ -194,14 +207,15 @@ use ottla::log::wal::{
 use ottla::log::{
     Aborted as _, AbortedTxn as _, Appended as _, Checkpoint as _, ColdRange as _,
     CorruptRange as _, CorruptionHandler as _, CutReport as _, Damage as _, DamageHandler as _,
-    Deleted as _, DeletedSegments as _, Fetched as _, FetchedBatches as _, FilePosition as _,
-    FlushPlan as _, FlushedPoint as _, Gap as _, Gaps as _, Hole as _, Log as _,
+    Deleted as _, DeletedSegments as _, Descriptor as _, Fetched as _, FetchedBatches as _,
+    FilePosition as _, FlushPlan as _, FlushedPoint as _, Gap as _, Gaps as _, Hole as _, Log as _,
     LogAppendInfo as _, LogConfig as _, LogError as _, LogPoint as _, LogReadOutcome as _,
-    LogRecoveryReport as _, LogState as _, MendError as _, OnlineRepairError as _, OpenAfter as _,
-    PreviousShutdown as _, ReadError as _, Reading as _, Recovered as _, RepairPlan as _,
-    RepairableRange as _, SMALL_FLUSH_BYTES as _, ScrubPosition as _, ScrubResult as _,
-    SegmentInfo as _, SegmentName as _, TOPICS as _, TimedOffset as _, TruncatedTail as _,
-    directory as _, has_reserve_left as _, is_disk_full as _, space_for_batches as _,
+    LogRecoveryReport as _, LogState as _, Mark as _, MendError as _, OnlineRepairError as _,
+    OpenAfter as _, Place as _, PreviousShutdown as _, ReadError as _, Reading as _,
+    Recovered as _, RepairPlan as _, RepairableRange as _, SMALL_FLUSH_BYTES as _, ScrubPlace as _,
+    ScrubPosition as _, ScrubResult as _, Scrubbed as _, SegmentInfo as _, SegmentName as _,
+    TOPICS as _, Tender as _, TimedOffset as _, TruncatedTail as _, directory as _,
+    has_reserve_left as _, is_disk_full as _, space_for_batches as _,
 };
 use ottla::machine::access::{
     Access as _, AccessChange as _, Acl as _, AclFilter as _, Acls as _, AdvertisedListener as _,
@@ -218,7 +232,7 @@ use ottla::machine::archive::{
 };
 use ottla::machine::compaction::{CompactionConfig as _, CompactionState as _, dirty_ratio as _};
 use ottla::machine::controller::balance::{
-    Availability as _, CONCURRENT_REASSIGNMENTS_MAX as _, MOVES_AT_ONCE as _,
+    Availability as _, CONCURRENT_REASSIGNMENTS_MAX as _, MOVES_AT_ONCE as _, Presence as _,
 };
 use ottla::machine::controller::brokers::{
     BOOTSTRAP_INCARNATION as _, FOUNDER as _, JoinDecision as _, Joining as _,
@@ -231,9 +245,10 @@ use ottla::machine::controller::configs::{
 };
 use ottla::machine::controller::error::{ControllerError as _, ErrorKind as _};
 use ottla::machine::controller::level::{ClusterVersion as _, Level as _};
+use ottla::machine::controller::loss as _;
 use ottla::machine::controller::lost_majority::{Remaining as _, RemainingReplicas as _};
 use ottla::machine::controller::membership::PendingReassignment as _;
-use ottla::machine::controller::moves::{PendingMove as _, PendingReassignment as _};
+use ottla::machine::controller::moves::{Moving as _, PendingMove as _, PendingReassignment as _};
 use ottla::machine::controller::names::{
     NAME_BYTES_MAX as _, OFFSETS_TOPIC as _, TRANSACTIONS_TOPIC as _, check_name as _,
     is_internal as _,
@@ -243,7 +258,7 @@ use ottla::machine::controller::queues::{
     GROUP_ID_BYTES_MAX as _, GROUPS_PER_TOPIC_MAX as _, SUBSCRIPTIONS_MAX as _,
 };
 use ottla::machine::controller::reassign::{
-    OngoingReassignment as _, Reassigning as _, ReassignmentRequest as _,
+    OngoingReassignment as _, Reassigning as _, Reassignment as _, ReassignmentRequest as _,
 };
 use ottla::machine::controller::record::{
     DirectoryId as _, Endpoints as _, Record as _, Resource as _, Topic as _, decode_entry as _,
@@ -263,10 +278,11 @@ use ottla::machine::controller::topics::{
 use ottla::machine::controller::{
     BROKERS_MAX as _, Broker as _, ClusterMetadata as _, ClusterVersion as _, Controller as _,
     ControllerError as _, CoordinatorKind as _, DeadLetterOwner as _, DirectoryId as _,
-    Endpoints as _, ErrorKind as _, GroupSettings as _, Kind as _, Level as _, PARTITIONS_MAX as _,
-    PARTITIONS_PER_REQUEST_MAX as _, PRODUCER_ID_BLOCK as _, PartitionScope as _, PendingMove as _,
-    PendingReassignment as _, QueueChange as _, QueueRegistry as _, REPLICAS_PER_BROKER_MAX as _,
-    Record as _, Refusal as _, Resource as _, Scope as _, Subscription as _, Topic as _,
+    Endpoints as _, ErrorKind as _, GroupSettings as _, Kind as _, Level as _, Moving as _,
+    PARTITIONS_MAX as _, PARTITIONS_PER_REQUEST_MAX as _, PRODUCER_ID_BLOCK as _,
+    PartitionScope as _, PendingMove as _, PendingReassignment as _, QueueChange as _,
+    QueueRegistry as _, REPLICAS_PER_BROKER_MAX as _, Record as _, Refusal as _, Resource as _,
+    Scope as _, Subscription as _, Topic as _,
 };
 use ottla::machine::group_config::{
     Bounds as _, CONSUMER_HEARTBEAT as _, CONSUMER_SESSION as _, DEAD_LETTER_COPY as _,
@@ -274,22 +290,26 @@ use ottla::machine::group_config::{
     YEAR_MS as _, check_change as _, find as _,
 };
 use ottla::machine::groups::classic::{
-    Group as _, JoinRequest as _, MemberIdentity as _, State as _, SyncRequest as _,
+    Group as _, Join as _, JoinRequest as _, MemberIdentity as _, MemberOf as _, State as _,
+    Sync as _, SyncRequest as _,
 };
-use ottla::machine::groups::consumer::assignor::{Assignor as _, Subscriber as _};
-use ottla::machine::groups::consumer::heartbeat::{Heartbeat as _, PendingHeartbeat as _};
+use ottla::machine::groups::consumer::assignor::{Assignor as _, Reader as _, Subscriber as _};
+use ottla::machine::groups::consumer::heartbeat::{
+    Beat as _, Heartbeat as _, PendingHeartbeat as _,
+};
 use ottla::machine::groups::consumer::record::{
     AssignedPartitions as _, ClassicProtocol as _, ClassicValue as _, CurrentValue as _,
-    EpochValue as _, MemberValue as _, Partitions as _, RegexValue as _, TargetEpochValue as _,
-    TargetValue as _, TopicPartitions as _, assigned_of as _, assigned_value as _, decode as _,
-    given_of as _, given_value as _, partitions_of as _, partitions_value as _, record as _,
-    tombstone as _,
+    EpochValue as _, Given as _, MemberValue as _, Partitions as _, RegexValue as _,
+    TargetEpochValue as _, TargetValue as _, TopicPartitions as _, assigned_of as _,
+    assigned_value as _, decode as _, given_of as _, given_value as _, partitions_of as _,
+    partitions_value as _, record as _, tombstone as _,
 };
 use ottla::machine::groups::consumer::{
     Group as _, GroupError as _, Heartbeat as _, Refusal as _, State as _, compile as _,
 };
+use ottla::machine::groups::coordinator::Coordinator as _;
 use ottla::machine::groups::offsets::{
-    Commit as _, ExpiryCursor as _, OffsetCommit as _, OffsetReader as _,
+    After as _, Commit as _, ExpiryCursor as _, OffsetCommit as _, OffsetReader as _, ReaderOf as _,
 };
 use ottla::machine::groups::record::{
     Committed as _, CommittedOffset as _, GroupKey as _, GroupPart as _, GroupValue as _, Key as _,
@@ -307,6 +327,7 @@ use ottla::machine::groups::{
     AclIdentity as _, Answer as _, Effects as _, GroupResponse as _, KnownTopic as _, Limits as _,
     Moment as _, Now as _, Setup as _, Ticket as _, TopicInfo as _, Topics as _, Viewer as _,
 };
+use ottla::machine::keyed::LastValues as _;
 use ottla::machine::last_values::LastValues as _;
 use ottla::machine::metadata::balance::{Availability as _, CONCURRENT_REASSIGNMENTS_MAX as _};
 use ottla::machine::metadata::brokers::{BOOTSTRAP_INCARNATION as _, JoinDecision as _};
@@ -352,8 +373,8 @@ use ottla::machine::partition::{
 };
 use ottla::machine::producer_state::{
     BATCHES_KEPT as _, BatchDecision as _, Expired as _, ExpiredProducer as _, ExpiryWatch as _,
-    IdleProducerTracker as _, PendingBatches as _, ProducerError as _, ProducerState as _,
-    Refusal as _, Verdict as _,
+    IdleProducerTracker as _, Overlay as _, PendingBatches as _, ProducerError as _,
+    ProducerState as _, Refusal as _, Verdict as _,
 };
 use ottla::machine::queues::{
     DeadLetterCause as _, QueueCommand as _, QueueOperation as _, QueueState as _,
@@ -369,6 +390,7 @@ use ottla::machine::schemas::{
 use ottla::machine::shard::{
     Effects as _, Loading as _, Moment as _, Now as _, Record as _, Shard as _, Ticket as _,
 };
+use ottla::machine::state_bytes::{Reader as _, StateError as _, Writer as _};
 use ottla::machine::state_codec::{Reader as _, StateError as _, Writer as _};
 use ottla::machine::topic_config::tiering::{
     BACKUP_ENABLE as _, COPY_DISABLE as _, DELETE_ON_DISABLE as _, REMOTE_ENABLE as _,
@@ -376,11 +398,12 @@ use ottla::machine::topic_config::tiering::{
 };
 use ottla::machine::topic_config::{
     BrokerValues as _, ConfigType as _, ConfigValue as _, DEAD_LETTER_ENABLE as _,
-    DEFINITIONS as _, Definition as _, Durability as _, Invalid as _, InvalidConfig as _,
-    Kind as _, SchemaRule as _, SchemaRules as _, Source as _, SubjectStrategy as _, Tiering as _,
-    TimestampType as _, TopicConfig as _, VALUE_BYTES_MAX as _, Validator as _, Values as _,
-    WAIT_FOR_QUEUES as _, check_topic as _, effective as _, find as _, find_by_broker_name as _,
-    is_schema_config as _, parts as _, synonyms as _,
+    DEFINITIONS as _, Definition as _, Durability as _, Found as _, Invalid as _,
+    InvalidConfig as _, Kind as _, SchemaRule as _, SchemaRules as _, Source as _,
+    SubjectStrategy as _, Tiering as _, TimestampType as _, TopicConfig as _, VALUE_BYTES_MAX as _,
+    Valid as _, Validator as _, Values as _, WAIT_FOR_QUEUES as _, check_topic as _,
+    effective as _, find as _, find_by_broker_name as _, is_schema_config as _, parts as _,
+    synonyms as _,
 };
 use ottla::machine::transaction_state::{
     Admission as _, TransactionMarks as _, TransactionOffsets as _, TransactionState as _,
@@ -397,7 +420,7 @@ use ottla::machine::transactions::{
 };
 use ottla::machine::{
     Committed as _, CommittedEntry as _, Machine as _, MachineError as _, Payload as _,
-    StateMachine as _,
+    StateMachine as _, What as _,
 };
 use ottla::metrics::otlp::{rejected as _, request as _};
 use ottla::metrics::report::{
@@ -411,13 +434,13 @@ use ottla::metrics::{
     Lag as _, Metrics as _, MetricsOrigin as _, Named as _, NamedCode as _, Origin as _,
     PortMetrics as _, ProcessFigures as _, ProcessStats as _, QueueStats as _,
     QueueStatsByName as _, RackMetrics as _, ReplicationLag as _, SecurityMetrics as _,
-    StorageStats as _, TopicStats as _, TopicTraffic as _, TrafficMeter as _, TrafficRates as _,
-    TrafficSampler as _, TransactionFigures as _, TransactionStats as _,
+    Standing as _, StorageStats as _, TopicStats as _, TopicTraffic as _, TrafficMeter as _,
+    TrafficRates as _, TrafficSampler as _, TransactionFigures as _, TransactionStats as _,
 };
 use ottla::net::tls_error::{cause as _, explain as _, reject_certificate as _};
 use ottla::net::{
-    BoxFuture as _, Connection as _, Listener as _, Network as _, PeerClosed as _, Reader as _,
-    TokioNetwork as _, Writer as _, connect as _, descriptor_limit as _,
+    BoxFuture as _, Connection as _, Listener as _, Network as _, PeerClosed as _, Probe as _,
+    Reader as _, TokioNetwork as _, Writer as _, connect as _, descriptor_limit as _,
 };
 use ottla::protocol::api::{
     Api as _, ApiKey as _, LIST_REQUEST_MAX_BYTES as _, RECORDS_REQUEST_MAX_BYTES as _,
@@ -426,7 +449,8 @@ use ottla::protocol::api::{
 use ottla::protocol::batch::{
     Attributes as _, BATCH_BYTES_MAX as _, BatchError as _, BatchHeader as _, HEADER_BYTES as _,
     LENGTH_OVERHEAD as _, MAGIC as _, RecordError as _, advance_sequence as _, assemble as _,
-    check_client_header as _, crc_matches as _, crc32c as _, stamp_crc as _,
+    check_client_batch as _, check_client_header as _, crc_matches as _, crc32c as _,
+    stamp_crc as _,
 };
 use ottla::protocol::compression::{
     Compression as _, CompressionError as _, ZSTD_WINDOW_LOG_MAX as _,
@@ -783,14 +807,14 @@ use ottla::protocol::messages::{
     UpdateFeaturesResponse as _, WriteTxnMarkersRequest as _, WriteTxnMarkersResponse as _,
 };
 use ottla::protocol::primitive::{
-    DecodeError as _, EncodeError as _, MAX_TAGS as _, Reader as _, SPLICE_MIN_BYTES as _,
+    At as _, DecodeError as _, EncodeError as _, MAX_TAGS as _, Reader as _, SPLICE_MIN_BYTES as _,
     Source as _, WireContext as _, Writer as _,
 };
 use ottla::protocol::record::{
     BatchBuilder as _, Framing as _, Header as _, Keyed as _, KeyedRecord as _, NewRecord as _,
-    Producer as _, ReadError as _, Record as _, RecordContents as _, Records as _,
-    check_framing as _, parse_record as _, read_records as _, renumbered as _, split as _,
-    take_keyed as _,
+    Producer as _, ReadError as _, Record as _, RecordContents as _, RecordError as _,
+    Records as _, check_framing as _, parse_record as _, read_records as _, renumbered as _,
+    split as _, take_keyed as _,
 };
 use ottla::protocol::record_check::{check_client_batch as _, check_records as _};
 use ottla::protocol::value::{Records as _, Text as _};
@@ -817,11 +841,13 @@ use ottla::raft::group::{
 };
 use ottla::raft::liveness::{
     Ack as _, BEAT_EVERY as _, Beat as _, Claims as _, Due as _, FULL_MESH_BROKERS_MAX as _,
-    LEASE as _, Lagging as _, LeadershipVersion as _, LeaseInputs as _, Liveness as _,
-    PROMISE as _, RELAY_EVERY as _, Reached as _, Relay as _, SUSPECT_AFTER as _, Stand as _,
+    Footing as _, LEASE as _, Lagging as _, LeadershipVersion as _, LeaseInputs as _,
+    Liveness as _, PROMISE as _, RELAY_EVERY as _, Reached as _, Relay as _, SUSPECT_AFTER as _,
+    Stand as _,
 };
 use ottla::raft::log_store::LogStore as _;
 use ottla::raft::node::{CachedLease as _, FollowerVersion as _, Node as _, ServingHook as _};
+use ottla::raft::refound::{go_on_alone as _, logged_voters as _, stored_voters as _};
 use ottla::raft::reserve::{Purpose as _, reserve as _};
 use ottla::raft::shared_machine::{Restored as _, RestoredState as _, SharedMachine as _};
 use ottla::raft::transport::beats::{BeatThread as _, is_for_beats as _};
@@ -829,8 +855,8 @@ use ottla::raft::transport::channel::Channel as _;
 use ottla::raft::transport::cleaned::{cleaned_end as _, copy as _};
 use ottla::raft::transport::client::{GroupNetwork as _, Peer as _};
 use ottla::raft::transport::groups::{
-    Answers as _, Behind as _, Groups as _, ReplicaHandle as _, ReplicaState as _, VoteKind as _,
-    VotePolicy as _,
+    Answers as _, Asked as _, Behind as _, Groups as _, Member as _, ReplicaHandle as _,
+    ReplicaState as _, Standing as _, VoteKind as _, VotePolicy as _, Votes as _,
 };
 use ottla::raft::transport::lending::{End as _, borrow as _, end as _};
 use ottla::raft::transport::link::{Link as _, Replies as _};
@@ -888,8 +914,9 @@ use ottla::raft::transport::wire::{
     put_result as _, refuse as _, result as _, size_bytes as _, target as _, vote as _,
 };
 use ottla::raft::transport::{
-    Groups as _, MESSAGE_BYTES_MAX as _, PROTOCOL as _, Peers as _, ReplicaHandle as _,
-    ReplicaState as _, VoteKind as _, VotePolicy as _,
+    Asked as _, Groups as _, MESSAGE_BYTES_MAX as _, Member as _, PROTOCOL as _, Peers as _,
+    ReplicaHandle as _, ReplicaState as _, Standing as _, VoteKind as _, VotePolicy as _,
+    Votes as _,
 };
 use ottla::raft::types::{
     AppendRequest as _, Applied as _, Callback as _, Command as _, ConditionalPayload as _,
@@ -905,11 +932,22 @@ use ottla::raft::{
     Group as _, GroupConfig as _, Node as _, Observer as _, Peers as _, ProposeError as _,
     SharedMachine as _, StartError as _,
 };
+use ottla::replica::controller::{
+    ChangeError as _, ControllerHandle as _, Unavailable as _, Wake as _,
+};
+use ottla::replica::coordinator::{
+    Coordinators as _, NoAnswer as _, Tamper as _, Turn as _, Work as _,
+};
+use ottla::replica::election::{
+    AT_ONCE as _, BEHIND_MAX as _, Elected as _, elect_elsewhere as _, elect_preferred as _,
+    hand_over as _,
+};
 use ottla::replica::leader::{
     Answer as _, BatchResponse as _, Decision as _, Leader as _, Place as _,
     PredictedPosition as _, ReplicaProgress as _,
 };
-use ottla::replica::set::{HostedPartition as _, ReplicaSet as _};
+use ottla::replica::quorum::{Quorum as _, QuorumMember as _};
+use ottla::replica::set::{Held as _, HostedPartition as _, ReplicaSet as _};
 use ottla::replica::watermarks::{
     Published as _, PublishedWatermarks as _, ReadyList as _, Watermarks as _,
 };
@@ -935,7 +973,7 @@ use ottla::security::tls::{
     profile_config as _, server_name as _, unverified_config as _,
 };
 use ottla::security::{ADMIN as _, Collector as _, Principal as _, Security as _};
-use ottla::server::brokers::BrokerEndpoint as _;
+use ottla::server::brokers::{BrokerEndpoint as _, Reachable as _};
 use ottla::server::call::Call as _;
 use ottla::server::checks::checks as _;
 use ottla::server::configs::{
@@ -943,7 +981,8 @@ use ottla::server::configs::{
     default_replication_factor as _,
 };
 use ottla::server::connection as _;
-use ottla::server::dispatch::Peer as _;
+use ottla::server::connection::{ConnectionError as _, Reply as _, Slot as _};
+use ottla::server::dispatch::{Call as _, Peer as _};
 use ottla::server::error::{
     batch as _, controller as _, fenced as _, leader_epoch as _, missing_partition as _,
     not_in_transaction as _, read as _, replica_read as _, submit as _,
@@ -992,9 +1031,10 @@ use ottla::server::handlers::end_txn::handle as _;
 use ottla::server::handlers::enforce::ENFORCE as _;
 use ottla::server::handlers::fetch::handle as _;
 use ottla::server::handlers::fetch_session::{
-    Answer as _, EVICTION_AGE as _, FetchPosition as _, FetchSessionCache as _, Finished as _,
-    Key as _, PARTITIONS_MAX as _, PartitionFetchResult as _, PartitionKey as _, PendingFetch as _,
-    SessionRequest as _, SessionResponse as _, Sessions as _, TopicKey as _,
+    Answer as _, Ask as _, EVICTION_AGE as _, FetchPosition as _, FetchSessionCache as _,
+    Finished as _, Key as _, PARTITIONS_MAX as _, PartitionFetchResult as _, PartitionKey as _,
+    PendingFetch as _, SessionRequest as _, SessionResponse as _, Sessions as _, Ticket as _,
+    TopicKey as _, Want as _,
 };
 use ottla::server::handlers::find_coordinator::handle as _;
 use ottla::server::handlers::heartbeat::handle as _;
@@ -1031,7 +1071,7 @@ use ottla::server::handlers::update_features::handle as _;
 use ottla::server::handlers::write_txn_markers::handle as _;
 use ottla::server::listener::OpenListener as _;
 use ottla::server::log_limiter::LogLimiter as _;
-use ottla::server::memory::{MemoryPermit as _, RequestMemory as _, Stopping as _};
+use ottla::server::memory::{Held as _, MemoryPermit as _, RequestMemory as _, Stopping as _};
 use ottla::server::parsed_schemas::{ParsedSchemas as _, dependencies as _};
 use ottla::server::reply::{ConnectionError as _, Reply as _, ReplySlot as _, Slot as _};
 use ottla::server::scan_cache::{PartitionsVersion as _, ScanCache as _, Scanned as _};

@@ -15,3 +15,4 @@ mod remote;
 mod supervisor;
 
 pub use command::{Args, run};
+pub use error::DevError;
