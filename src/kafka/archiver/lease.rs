@@ -28,6 +28,15 @@ impl HistoryCheck for LeaseCheck {
             confirm(&environment, bucket, owners).await
         })
     }
+
+    fn is_changing_to(&self, token: u64) -> bool {
+        self.0.upgrade().is_some_and(|environment| {
+            environment.controller.read(|it| {
+                // A check may have begun before the new claim was applied.
+                [it.storage().history().next_token, it.storage().claim()].contains(&Some(token))
+            })
+        })
+    }
 }
 
 fn no_controller() -> StoreError {

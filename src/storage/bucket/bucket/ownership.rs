@@ -51,6 +51,9 @@ impl Owners {
 pub trait HistoryCheck: Send + Sync {
     /// Fails unless this broker's history may write.
     fn confirm<'a>(&'a self, bucket: &'a Bucket, owners: &'a Owners) -> StoreFuture<'a, ()>;
+
+    /// Returns whether this cluster is itself changing to `token`.
+    fn is_changing_to(&self, token: u64) -> bool;
 }
 
 impl Bucket {
@@ -223,8 +226,19 @@ impl Bucket {
     pub async fn check_token(&self, claim: Option<u64>) -> Result<Owners, StoreError> {
         let (location, owners) = (self.location(), self.read_owners().await?);
         let is_own = |it: &Owner| it.cluster_id == self.cluster_id && Some(it.token) == claim;
+        let is_next = |owner: &Owner| {
+            owner.cluster_id == self.cluster_id
+                && self
+                    .history
+                    .get()
+                    .is_some_and(|it| it.is_changing_to(owner.token))
+        };
         let owner = match owners {
             Some(owners) if is_own(&owners.newest) => return Ok(owners),
+            Some(Owners { newest, .. }) if is_next(&newest) => {
+                let why = format!("this cluster is renewing its claim on {location}");
+                return Err(StoreError::Unavailable(why));
+            }
             other => other.map(|it| it.newest),
         };
         Err(StoreError::NotOwner(match owner {
