@@ -6,62 +6,16 @@ import time
 
 from faults.cluster.records import Rounds, Settings
 from context import Context
-from device import BootId, Filesystem
-from power_cut import CUTS_TRIED, require_wal_in_use, stopped
+from faults.disks.machines import Machines
+from power_cut import require_wal_in_use
 
 from harness import check
-from harness.brokers import Ottla
-from harness.cluster import Cluster
 from harness.load import Load
 from harness.routes import Routes
 
 PARTITIONS = 16
-IMAGE_MIB = 2048
 LOST_AFTER = 20_000
 """Acknowledged records before page-cache brokers are cut: some of them are not synced yet."""
-
-
-class Machines(Cluster):
-    """Brokers whose power can be cut."""
-
-    def __init__(self, context: Context, **config: str) -> None:
-        self.context = context
-        self.filesystems: dict[int, Filesystem] = {}
-        # One for all: brokers read it only when they start.
-        self.boot_id = BootId(context.home / "boot-id")
-        context.after.callback(self.boot_id.remove)
-        super().__init__(context.home, **config)
-        context.after.callback(self.remove)
-
-    def make(self, number: int) -> Ottla:
-        image, place = self.home / f"image-{number}", self.home / f"data-{number}"
-        filesystem = Filesystem(image, place, IMAGE_MIB).mount()
-        self.filesystems[number] = filesystem
-        self.context.after.callback(filesystem.unmount)
-        broker = super().make(number)
-        broker.data_dir = place / "data"
-        return broker
-
-    def cut(self, *numbers: int) -> None:
-        """Cut these machines at one moment: they go on from what their disks held then. Their brokers are down
-        afterwards."""
-        copies = {number: self.home / f"copy-{number}" for number in numbers}
-        for _ in range(CUTS_TRIED):
-            for number in numbers:
-                self.brokers[number].pause()
-            while not all(stopped(self.brokers[number].pid) for number in numbers):
-                time.sleep(0.001)
-            if all(self.filesystems[number].copy_if_still(copies[number]) for number in numbers):
-                break
-            for number in numbers:
-                self.brokers[number].resume()
-            time.sleep(0.1)
-        else:
-            raise AssertionError(f"the devices never stood still in {CUTS_TRIED} attempts")
-        for number in numbers:
-            self.brokers[number].kill()
-            self.filesystems[number].replace_image(copies[number])
-        self.boot_id.change()
 
 
 class Cuts(Rounds):
@@ -87,7 +41,7 @@ class Cuts(Rounds):
 def nothing_acknowledged_is_lost(context: Context) -> None:
     """Cuts under small writes, by turns of all brokers and of one: twice as many rounds as are asked for."""
     settings = Settings(2 * context.rounds, PARTITIONS, context.a_second, context.draw, aims=False)
-    rounds = Cuts(Machines(context), settings)
+    rounds = Cuts(Machines(context.home, context.after), settings)
     try:
         rounds.start()
         for number in range(1, settings.rounds + 1):
@@ -101,7 +55,7 @@ def nothing_acknowledged_is_lost(context: Context) -> None:
 
 def page_cache_loses(context: Context) -> None:
     """The same cut of all brokers without syncs must lose records: otherwise the test above shows nothing."""
-    machines = Machines(context, broker_durability="page-cache")
+    machines = Machines(context.home, context.after, broker_durability="page-cache")
     machines.start()
     with Routes(machines.bootstrap) as routes:
         routes.create_topic("cut", PARTITIONS, len(machines.ids), retention_ms="-1")

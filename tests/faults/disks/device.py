@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+import threading
 import time
 import uuid
 from collections.abc import Iterator
@@ -96,6 +97,24 @@ class Filesystem:
             yield
 
     @contextmanager
+    def kept_full(self) -> Iterator[None]:
+        """Takes all free space, and whatever is freed meanwhile, as a runaway log file would."""
+        filler, stopping = fill(self.mount_point), threading.Event()
+
+        def refill() -> None:
+            while not stopping.wait(0.2):
+                fill(self.mount_point)
+
+        thread = threading.Thread(target=refill)
+        thread.start()
+        try:
+            yield
+        finally:
+            stopping.set()
+            thread.join()
+            filler.unlink()
+
+    @contextmanager
     def throttled(self, pid: int, bytes_a_second: int) -> Iterator[None]:
         """Limit one process's writes to this device, in a new cgroup of version 1 or 2."""
         number = Path(f"/sys/block/{Path(self.device).name}/dev").read_text().strip()
@@ -177,7 +196,7 @@ def fill(directory: Path, name: str = "filler") -> Path:
     """Take all free space, with a file."""
     filler = directory / name
     step = 4 * MIB
-    with open(filler, "wb") as file:
+    with open(filler, "ab") as file:
         while step >= 4096:
             try:
                 os.posix_fallocate(file.fileno(), file.seek(0, os.SEEK_END), step)

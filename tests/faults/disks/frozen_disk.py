@@ -7,10 +7,10 @@ import socket
 import urllib.request
 from unittest import mock
 
-from cluster_power import Machines
 from context import Context
 from faults.cluster.degraded import PARTITIONS, PATIENCE_SECONDS, expect_live, wait_status, wait_writes
 from faults.cluster.records import TOPIC
+from faults.disks.machines import Machines
 from harness import check
 from harness.load import Load
 from harness.routes import Routes
@@ -19,7 +19,7 @@ from harness.table import eventually, expect
 
 def clients_leave_a_frozen_broker(context: Context) -> None:
     """The broker disconnects its clients, passes its liveness probe, and is named in the status."""
-    cluster = Machines(context)
+    cluster = Machines(context.home, context.after)
     with mock.patch.dict(os.environ, TOKIO_WORKER_THREADS="2"):
         cluster.start()
     with Routes(cluster.bootstrap) as routes:

@@ -9,13 +9,14 @@ from pathlib import Path
 from context import Context
 from device import BLOCK, MIB, system
 from faults.cluster import level
+from faults.disks.machines import stopped
 from features.operations import erasure
 from features.operations.fixtures import delete_records, files_containing, new_producer, read_committed, send
 from harness import compacted, releases
 from harness.brokers import Ottla
 from harness.table import eventually, expect
 from harness.wire import Wire, batch_of
-from power_cut import Machine, has_valid_frame, stopped
+from power_cut import Machine, has_valid_frame
 
 RELEASE = "1dd9cb9"
 TOPIC, PARTITIONS = "burst", 4

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from context import Context
 from device import BLOCK, BootId, Filesystem
+from faults.disks.machines import CUTS_TRIED, stopped
 
 from harness import check
 from harness.brokers import WAL_SYNCS, Broker, Ottla
@@ -20,17 +21,7 @@ PARTITIONS, ACKED_A_ROUND, SEGMENT_BYTES = 8, 10_000, 1 << 20
 PRODUCERS = 2
 IMAGE_MIB = 4608
 """On less than 4 GiB, the WAL's files would not have their full size."""
-CUTS_TRIED = 50
 NOTICED = ("the page cache was lost and the partition has no leader", "the page cache was lost, possibly including")
-
-
-def stopped(pid: int) -> bool:
-    """Whether every thread of the process is stopped: a sync that had begun may end first."""
-    states = [
-        Path(f"/proc/{pid}/task/{task}/stat").read_text().rsplit(")", 1)[1].split()[0]
-        for task in os.listdir(f"/proc/{pid}/task")
-    ]
-    return set(states) <= {"T", "t"}
 
 
 def require_wal_in_use(broker: Broker) -> None:

@@ -14,9 +14,9 @@ from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 
-from cluster_power import Machines
 from confluent_kafka import KafkaError, Message, Producer
 from context import Context
+from faults.disks.machines import Machines
 from harness import queues
 from harness.proxy import Links
 from harness.queues import ACCEPT, REJECT, RELEASE, RENEW, Member, Refused, Session
@@ -216,7 +216,7 @@ class Faults:
 
     def __init__(self, context: Context, draw: random.Random) -> None:
         self.draw = draw
-        self.cluster = cluster = Machines(context, **BROKER_CONFIG)
+        self.cluster = cluster = Machines(context.home, context.after, **BROKER_CONFIG)
         ports = {number: (cluster.port + 200 + number, cluster.port + 100 + number) for number in cluster.ids}
         self.links = Links(ports)
         context.after.callback(self.links.remove)
