@@ -9,6 +9,7 @@ mod start;
 mod work;
 
 use clap::Subcommand;
+pub use describe::state_json;
 use ottla_cli_common::connect;
 use ottla_cli_common::exit::Exit;
 

@@ -62,6 +62,7 @@ def bundle_of_a_closed_broker(machine: Machine) -> None:
     records = ("--key", f"{HIDDEN}-key", "--header", f"h={HIDDEN}-header", "--transactional-id", "till")
     machine.must("produce", "orders", *records, *admin, stdin=f"{HIDDEN}-value\n")
     machine.must("group", "reset", "billing", "--topic", "orders", "--to", "start", "--apply", *admin)
+    machine.must("queue", "create", "shipping", "--topic", "orders", *admin)
 
     said = [f"echo {password} {HIDDEN}-token {HIDDEN}-basic {HIDDEN}-own", f"password={HIDDEN}-unknown", *key_lines]
     journal = machine.programs(journalctl=f'echo "$1"; cat {machine.file(chr(10).join(said))}')
@@ -83,6 +84,8 @@ def bundle_of_a_closed_broker(machine: Machine) -> None:
         ("system.txt", "Max open files"),
         ("topics.json", '"retention.bytes": "123456789"'),
         ("groups.json", '"billing"'),
+        ("groups.json", '"type": "share"'),
+        ("groups.json", '"pending_dead_letters"'),
         ("transactions.json", '"till"'),
         ("brokers.json", '"started_ms"'),
         ("doctor.txt", "log-level"),

@@ -9,16 +9,18 @@ use ottla_admin_client::cluster_status::fetch_detailed_health;
 use ottla_admin_client::group_description::describe_group;
 use ottla_admin_client::group_offsets::fetch_progress;
 use ottla_admin_client::hanging::{HangingTransaction, Scope};
+use ottla_admin_client::queues::describe_queue;
 use ottla_admin_client::transactions::TransactionDescription;
 use ottla_admin_client::{hanging, transactions};
 use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, ClientError};
-use ottla_client_commands::group;
+use ottla_client_commands::{group, queue};
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
 use ottla_protocol::messages::{
     DescribeConfigsRequest, DescribeLogDirsRequest, ListGroupsRequest, ListTransactionsRequest,
 };
+use ottla_state::groups::share::SHARE;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -161,7 +163,7 @@ pub(super) async fn groups(client: &mut Client) -> Value {
     let until = Instant::now() + client.timeout();
     for it in listed {
         let described = match Instant::now() < until {
-            true => Box::pin(one_group(client, &it.group_id))
+            true => Box::pin(one_group(client, &it.group_id, &it.group_type))
                 .await
                 .map_err(|failure| failure.to_string()),
             false => Err("ran out of time to describe all groups: increase --timeout".to_owned()),
@@ -173,7 +175,12 @@ pub(super) async fn groups(client: &mut Client) -> Value {
     json!({ "groups": all })
 }
 
-async fn one_group(client: &mut Client, name: &str) -> Result<Value, Failure> {
+async fn one_group(client: &mut Client, name: &str, kind: &str) -> Result<Value, Failure> {
+    if kind == SHARE {
+        let mut state = queue::state_json(&describe_queue(client, name).await?);
+        state["type"] = json!(SHARE);
+        return Ok(state);
+    }
     let described = describe_group(client, name).await?;
     let standings = fetch_progress(client, name, &described).await?;
     Ok(group::json(name, &described, &standings))

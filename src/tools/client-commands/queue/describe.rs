@@ -168,6 +168,13 @@ fn partition_json(it: &QueuePartition) -> Value {
     value
 }
 
+/// Returns the delivery state of a queue and of its partitions as JSON.
+pub fn state_json(queue: &Queue) -> Value {
+    let mut value = summary_json(queue);
+    value["partitions"] = queue.partitions.iter().map(partition_json).collect();
+    value
+}
+
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let mut queue = describe_queue(&mut client, &args.group).await?;
@@ -184,13 +191,12 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let configs: Vec<[String; 2]> = set.map(|(name, (value, _))| [name, value]).collect();
 
     if args.format == Format::Json {
-        let mut value = summary_json(&queue);
+        let mut value = state_json(&queue);
         let configs: Map<_, _> = configs
             .into_iter()
             .map(|[name, value]| (name, json!(value)))
             .collect();
         value["configs"] = configs.into();
-        value["partitions"] = queue.partitions.iter().map(partition_json).collect();
         value["risks"] = risks.found.iter().map(Risk::json).collect();
         value["risks_unchecked"] = json!(risks.unchecked);
         return print_json(&value);
