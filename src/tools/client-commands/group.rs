@@ -7,6 +7,7 @@ mod export;
 mod import;
 mod lag;
 mod list;
+mod lookup;
 mod members;
 pub(super) mod reset;
 

@@ -450,6 +450,19 @@ fn operate(server: &Server, group: &str, leave: impl FnOnce()) {
 }
 
 #[test]
+fn a_queue_is_not_reported_as_missing() {
+    let server = server();
+    output_text(server.address(), &["queue", "create", "q"], b"");
+    for command in ["describe", "members", "lag", "export"] {
+        let (code, message) = refused(&server, &[command, "q"]);
+        assert!(
+            code == NOT_FOUND && message.contains("is a queue; use `ottla queue describe`"),
+            "{command}: {code}: {message}"
+        );
+    }
+}
+
+#[test]
 fn offsets_can_be_changed_or_deleted_only_after_the_members_leave() {
     let server = server();
     let client = &mut server.connect();

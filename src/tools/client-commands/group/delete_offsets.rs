@@ -1,7 +1,7 @@
 //! `ottla group delete-offsets`.
 
 use ottla_admin_client::consent::Consent;
-use ottla_admin_client::group_description::{Assignment, Member, describe_group};
+use ottla_admin_client::group_description::{Assignment, Member};
 use ottla_admin_client::group_offsets::committed;
 use ottla_admin_client::impact;
 use ottla_admin_client::outcome::{Outcome, check};
@@ -15,6 +15,8 @@ use ottla_protocol::messages::offset_delete::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic, OffsetDeleteResponsePartition,
 };
 use serde_json::json;
+
+use super::lookup::find_group;
 
 /// Delete a group's committed offsets for topics that it no longer consumes.
 #[derive(Debug, clap::Args)]
@@ -62,7 +64,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
                 .any(|(topic, _)| args.topics.contains(topic)),
             Assignment::Other(_) => false,
         };
-        let group = describe_group(&mut client, &args.group).await?;
+        let group = find_group(&mut client, &args.group).await?;
         if group.members.iter().any(reads_them) {
             reviewed.impact.refusal = Some("the group's members still read the topic".to_owned());
         }

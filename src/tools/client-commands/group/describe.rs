@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin_client::group_description::{Group, describe_group};
+use ottla_admin_client::group_description::Group;
 use ottla_admin_client::group_offsets::{COLUMNS, Partition, PartitionProgress, fetch_progress};
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_table, print_text};
@@ -10,6 +10,7 @@ use ottla_cli_common::value;
 use ottla_protocol::consumer_protocol::CONSUMER;
 use serde_json::{Value, json};
 
+use super::lookup::find_group;
 use super::members;
 
 type GroupProgress = BTreeMap<Partition, PartitionProgress>;
@@ -35,7 +36,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let mut values = Vec::new();
     for (at, name) in args.groups.iter().enumerate() {
-        let group = describe_group(&mut client, name).await?;
+        let group = find_group(&mut client, name).await?;
         let standings = fetch_progress(&mut client, name, &group).await?;
         if args.format == Format::Json {
             values.push(json(name, &group, &standings));

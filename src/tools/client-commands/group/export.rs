@@ -1,11 +1,12 @@
 //! `ottla group export`.
 
-use ottla_admin_client::group_description::describe_group;
 use ottla_admin_client::group_offsets::committed;
 use ottla_cli_common::connect::{Connect, Failure};
 use ottla_cli_common::output::{json_text, print_product};
 use ottla_cli_common::value;
 use serde_json::json;
+
+use super::lookup::find_group;
 
 /// Print a group's committed offsets as JSON, for `ottla group import`.
 #[derive(Debug, clap::Args)]
@@ -20,7 +21,7 @@ pub struct Args {
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
-    describe_group(&mut client, &args.group).await?;
+    find_group(&mut client, &args.group).await?;
     let offsets = committed(&mut client, &args.group).await?;
     let offset = |((topic, partition), offset): (&(String, i32), &i64)| json!({"topic": topic, "partition": partition, "offset": offset});
     print_product(&json_text(

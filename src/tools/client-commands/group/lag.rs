@@ -1,11 +1,12 @@
 //! `ottla group lag`.
 
-use ottla_admin_client::group_description::describe_group;
 use ottla_admin_client::group_offsets::{COLUMNS, fetch_progress};
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_table};
 use ottla_cli_common::value;
 use serde_json::json;
+
+use super::lookup::find_group;
 
 /// Show a group's committed offset and lag for each partition.
 ///
@@ -27,7 +28,7 @@ pub struct Args {
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
-    let group = describe_group(&mut client, &args.group).await?;
+    let group = find_group(&mut client, &args.group).await?;
     let standings = fetch_progress(&mut client, &args.group, &group).await?;
     if args.format == Format::Json {
         let lag: i64 = standings

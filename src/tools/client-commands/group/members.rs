@@ -1,10 +1,12 @@
 //! `ottla group members`.
 
-use ottla_admin_client::group_description::{Assignment, Kind, Member, describe_group};
+use ottla_admin_client::group_description::{Assignment, Kind, Member};
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_table, print_text};
 use ottla_cli_common::value;
 use serde_json::{Value, json};
+
+use super::lookup::find_group;
 
 /// Show a group's members with their current and target assignments.
 #[derive(Debug, clap::Args)]
@@ -45,7 +47,7 @@ const MOVING_COLUMNS: [&str; 7] = [
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
-    let group = describe_group(&mut client, &args.group).await?;
+    let group = find_group(&mut client, &args.group).await?;
     if args.format == Format::Json {
         let members: Vec<_> = group.members.iter().map(json).collect();
         return print_json(
