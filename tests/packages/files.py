@@ -25,6 +25,8 @@ sys.exit(JsonStrictValidator(SchemaVersion.V1_6).validate_str(sys.stdin.read()))
 SOURCE_OF_A_CRATE = re.compile(rb"/registry/src/[\w.-]+/([\w.+-]+)/src/")
 """As the binary names it where that crate may panic."""
 EMBEDDED = re.compile(r'include(?:_str|_bytes)?!\(\s*(concat!\(env!\("CARGO_MANIFEST_DIR"\),\s*)?"([^"]+)"')
+LINKED_PATH = re.compile(r"\]\(([^\s:#@)]+)[#)]")
+"""A Kerberos rule looks like a link, but contains an @."""
 SOURCE_FILES = (".commit", ".gitignore", "Cargo.lock", "Cargo.toml", "LICENSE", "README.md")
 SOURCE_DIRECTORIES = (".ci", ".github", "benches", "config", "docs", "proto", "src", "tests")
 
@@ -95,6 +97,18 @@ def the_source_tarball_is_complete_and_reproducible(made: Made, home: Path, _aft
     if not made.given:
         again = made.make("again", made.binary, "--only", "source") / archive.name
         expect("a second build is identical", again.read_bytes() == archive.read_bytes(), True)
+
+
+def the_manual_has_live_links_and_executable_scripts(made: Made, home: Path, _after: ExitStack) -> None:
+    run("dpkg-deb", "--extract", made.one("*.deb"), home / "deb")
+    for prefix in (home / "deb/usr", unpack(made.one("*-linux-*.tar.gz"), home)):
+        doc = prefix / "share/doc/ottla"
+        targets = [page.parent / path for page in doc.rglob("*.md") for path in LINKED_PATH.findall(page.read_text())]
+        expect("dead links", [str(target) for target in targets if not target.exists()], [])
+        needed = {"install.md", "one-broker.yaml", "three-brokers.yaml", "ottla.service", "values.yaml"}
+        expect("files that are no longer linked", needed - {target.name for target in targets}, set())
+        scripts = [file for file in doc.rglob("*") if file.is_file() and file.read_bytes().startswith(b"#!")]
+        expect("the modes of scripts", {file.stat().st_mode & 0o777 for file in scripts}, {0o755})
 
 
 def lintian_finds_nothing(made: Made, _home: Path, _after: ExitStack) -> None:
