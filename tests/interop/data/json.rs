@@ -60,7 +60,7 @@ fn flags_control_partitions_and_timestamps_and_header_names_may_be_binary() {
     assert_told(
         &broker.attempt("produce t --json --keep-partitions", record.as_bytes()),
         4,
-        "has no partition 7",
+        "has no partition 7: it has 3; run `ottla topic add-partitions t --total N`",
     );
     assert_told(
         &broker.attempt("produce old --json", record.as_bytes()),

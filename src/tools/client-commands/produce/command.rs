@@ -22,7 +22,7 @@ use super::files::{SizeLimit, ValueFile};
 use super::input::Input;
 use super::loader::RecordLoader;
 use super::sink::{PreviewSink, TopicSink};
-use super::target::{batch_limit, find_or_create};
+use super::target::{batch_limit, check_kept_partition, find_or_create};
 use super::times::TimestampWarnings;
 
 /// Runs `ottla produce`.
@@ -73,7 +73,7 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     };
     let partitioner = Partitioner::new(&topic, args.partition)?;
     highest.map_or(Ok(()), |partition| {
-        partitioner.check(&args.topic, partition)
+        check_kept_partition(&partitioner, &args.topic, partition)
     })?;
 
     let limit_bytes = batch_limit(&mut client, &args.topic).await;

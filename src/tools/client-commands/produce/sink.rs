@@ -12,6 +12,7 @@ use ottla_schema::DECODED_BYTES_MAX;
 
 use super::args::Args;
 use super::batcher::Batcher;
+use super::target::check_kept_partition;
 
 pub(super) trait Sink {
     /// Fails if a record cannot go to this partition.
@@ -31,7 +32,7 @@ pub(super) struct TopicSink<'a> {
 
 impl Sink for TopicSink<'_> {
     fn check(&self, partition: i32) -> Result<(), Failure> {
-        Ok(self.partitioner.check(&self.args.topic, partition)?)
+        check_kept_partition(&self.partitioner, &self.args.topic, partition)
     }
 
     fn written(&self) -> Option<i64> {

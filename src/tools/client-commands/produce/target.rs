@@ -5,6 +5,7 @@ use ottla_cli_common::connect::Failure;
 use ottla_cli_common::notice;
 use ottla_cli_common::suggest::closest;
 use ottla_client::Client;
+use ottla_client::partitioner::Partitioner;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 
@@ -29,6 +30,20 @@ pub(super) async fn find_or_create(
     });
     notice!("ottla: created topic {name}, which did not exist{hint}");
     Ok(topic)
+}
+
+/// Checks that the topic has a record's original partition, for `--keep-partitions`.
+pub(super) fn check_kept_partition(
+    partitioner: &Partitioner,
+    topic: &str,
+    partition: i32,
+) -> Result<(), Failure> {
+    partitioner.check(topic, partition).map_err(|error| {
+        Failure::NotFound(format!(
+            "{error}; run `ottla topic add-partitions {topic} --total N` with the source topic's \
+             partition count, or omit --keep-partitions"
+        ))
+    })
 }
 
 /// Returns the largest batch size that the topic accepts, or no limit if the configs cannot be
