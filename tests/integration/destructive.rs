@@ -186,6 +186,19 @@ fn dry_runs_and_declined_prompts_show_the_impact_and_change_nothing() {
 }
 
 #[test]
+fn dry_runs_fail_if_a_setting_forbids_the_deletion() {
+    let server = populated();
+    run(&server, "broker config set delete.topic.enable=false", "");
+    run(&server, "schema config names --mode READONLY", "");
+    for (line, message) in [
+        ("topic delete orders --dry-run", "delete.topic.enable"),
+        ("schema delete names --dry-run", "READONLY mode"),
+    ] {
+        assert_exit(&ottla(server.address(), &words(line), b""), 1, message);
+    }
+}
+
+#[test]
 fn scripts_and_explicit_commands_are_not_asked() {
     let server = populated();
     let script = "set -e

@@ -99,7 +99,15 @@ async fn assess(client: &mut Client, args: &Args) -> Impact {
         ),
         false => format!("soft-delete {versions}subject {subject}"),
     };
-    impact::of_effects(client, vec![effect]).await
+    let mut impact = impact::of_effects(client, vec![effect]).await;
+    let target = registry::settings_path("mode", subject) + "?defaultToGlobal=true";
+    if let Ok(settings) = call::<Value>(client, "GET", &target, None).await
+        && let Some(mode) = settings["mode"].as_str()
+        && mode.starts_with("READONLY")
+    {
+        impact.refusal = Some(format!("subject {subject} is in {mode} mode"));
+    }
+    impact
 }
 
 /// Returns the numbers of the deleted versions.

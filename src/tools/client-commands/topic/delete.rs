@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin_client::cluster_status::BROKER_RESOURCE;
 use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact;
 use ottla_admin_client::outcome::{Outcome, check};
@@ -13,7 +14,10 @@ use ottla_cli_common::output::print_json;
 use ottla_cli_common::{notice, value};
 use ottla_client::Client;
 use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::delete_topics::DeletableTopicResult;
+use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
+use ottla_state::broker_config::DELETE_TOPICS;
 use serde_json::json;
 
 use crate::hints::suggest_topics;
@@ -47,9 +51,12 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.consent.connect(&args.connect).await?;
     let topics: Vec<&str> = args.topics.iter().map(String::as_str).collect();
     let assess = async |client: &mut Client| impact::of_topic_deletion(client, &topics).await;
-    let reviewed = args.consent.review(&mut client, assess).await?;
+    let mut reviewed = args.consent.review(&mut client, assess).await?;
     if args.consent.dry_run {
         topics.iter().copied().try_for_each(check_keeps_groups)?;
+        if Box::pin(is_deletion_disabled(&mut client)).await == Some(true) {
+            reviewed.impact.refusal = Some(format!("{DELETE_TOPICS} is false"));
+        }
         return reviewed.finish_dry_run(args.format, args.if_exists);
     }
 
@@ -105,4 +112,21 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         suggest_topics(&mut client, &missing).await;
     }
     checked
+}
+
+/// Returns `None` if the config cannot be read, which needs a permission that deleting does not.
+async fn is_deletion_disabled(client: &mut Client) -> Option<bool> {
+    let broker = client.brokers().keys().next().copied()?;
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: BROKER_RESOURCE,
+            resource_name: broker.to_string().into(),
+            configuration_keys: None,
+        }],
+        ..Default::default()
+    };
+    let response = client.call_broker(broker, &request).await.ok()?;
+    let configs = &response.results.first()?.configs;
+    let config = configs.iter().find(|it| &*it.name == DELETE_TOPICS)?;
+    Some(config.value.as_deref()?.eq_ignore_ascii_case("false"))
 }
