@@ -89,6 +89,8 @@ impl Session {
             self.telemetry.lock().clone(),
         );
         *session.telemetry.lock() = telemetry;
+        let is_librdkafka = self.is_librdkafka.load(Relaxed);
+        session.is_librdkafka.store(is_librdkafka, Relaxed);
         session
     }
 
