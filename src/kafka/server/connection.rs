@@ -80,6 +80,9 @@ const LONG_POLL_APIS: [ApiKey; 5] = [
     ApiKey::SaslAuthenticate,
 ];
 const PRINCIPAL_CHARS_MAX: usize = 200;
+/// The idle timeout after librdkafka's AddOffsetsToTxn. If the group's cached coordinator has left
+/// the metadata, that client sends no TxnOffsetCommit until one of its connections changes state.
+const ADDED_OFFSETS_IDLE_MAX: Duration = Duration::from_secs(10);
 
 /// A queued reply slot, together with the memory permits that its request holds.
 struct QueuedReply {
@@ -173,12 +176,13 @@ async fn read_requests(
 ) -> Result<(), ConnectionError> {
     let room = Arc::new(Semaphore::new(REPLY_BYTES_WAITING_MAX));
     let mut stopped = pin!(stop.wait());
+    let mut idle = context.limits.idle;
     // Shutdown must not cancel `dispatch`: some batches may already be written, and the producer
     // needs their result.
     while !stop.has_begun() {
         let next = tokio::select! {
             biased;
-            next = frames.next(context, &peer.session) => next?,
+            next = frames.next(context, &peer.session, idle) => next?,
             () = &mut stopped => None,
         };
         let Some((frame, mut memory)) = next else {
@@ -189,6 +193,10 @@ async fn read_requests(
                 .first_chunk()
                 .expect("every frame contains an API key"),
         );
+        idle = context.limits.idle;
+        if api_key == ApiKey::AddOffsetsToTxn.key() && peer.session.is_librdkafka.load(Relaxed) {
+            idle = idle.min(ADDED_OFFSETS_IDLE_MAX);
+        }
         let read_at = Instant::now();
         let slot = dispatch::dispatch(context, peer, sign_in, frame, &mut memory).await?;
 
@@ -287,9 +295,10 @@ impl FrameReader {
         &mut self,
         context: &Context,
         session: &Session,
+        idle: Duration,
     ) -> Result<Option<(Bytes, MemoryPermit)>, ConnectionError> {
         if self.buffer.is_empty() {
-            let read = self.first_bytes(context.limits.idle).await?;
+            let read = self.first_bytes(idle).await?;
             if read == 0 {
                 return Ok(None);
             }

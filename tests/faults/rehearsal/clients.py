@@ -228,7 +228,9 @@ class Clients:
     def total(self) -> None:
         """The exactly-once pipeline. Its only state is the compacted topic, and it ends with an open transaction."""
         config = self.config("total")
-        producer = Producer(config | {"transactional.id": PIPELINE, "transaction.timeout.ms": 30_000})
+        # Brokers of 0.2.0 need this: see "Coordinator failover" in docs/guides/transactions.md.
+        idle = {"connections.max.idle.ms": 10_000}
+        producer = Producer(config | idle | {"transactional.id": PIPELINE, "transaction.timeout.ms": 30_000})
         producer.init_transactions(PATIENCE_SECONDS)
         totals = {it.key().decode(): it.value() for it in read_topic(config, TOTALS)}
 
