@@ -13,7 +13,7 @@ use ottla_protocol::messages::{
     CreateTopicsRequest, DeleteRecordsRequest, FetchRequest, FetchResponse, MetadataRequest,
 };
 
-use crate::support::client::{Client, topic};
+use crate::support::client::{Client, api_versions, topic};
 use crate::support::cluster::{Cluster, eventually};
 
 const TOPIC: &str = "events";
@@ -323,6 +323,37 @@ fn a_follower_that_loses_its_leader_ends_waiting_fetches_and_idle_sessions() {
             assert_eq!(data.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
             assert_eq!(data.preferred_read_replica, leader);
         }
+        Ok(())
+    });
+}
+
+#[test]
+fn librdkafka_is_not_left_at_a_former_leader() {
+    in_one_epoch(|racks| {
+        let fetch = |broker: i32, epoch: i32| {
+            racks.ask(broker, |client| {
+                client.ask(&api_versions("librdkafka", "2"));
+                let metadata = client.ask(&MetadataRequest {
+                    topics: None,
+                    ..Default::default()
+                });
+                let mut request = racks.request(&rack(racks.leader), 0);
+                request.topics[0].topic_id = metadata.topics[0].topic_id;
+                request.topics[0].partitions[0].current_leader_epoch = epoch;
+                client.ask(&request).responses[0].partitions[0].clone()
+            })
+        };
+        let fenced = wait_until(
+            "the leader rejects the previous epoch",
+            || fetch(racks.leader, racks.epoch - 1),
+            |data| data.error_code == ErrorCode::FENCED_LEADER_EPOCH,
+        )?;
+        assert_eq!(fenced.current_leader.leader_id, -1);
+        wait_until(
+            "a broker in another rack redirects to the leader",
+            || fetch(racks.follower, racks.epoch),
+            |data| data.preferred_read_replica == racks.leader,
+        )?;
         Ok(())
     });
 }

@@ -356,7 +356,7 @@ impl Fetch {
                 PartitionLocation::Unserved => None,
                 PartitionLocation::Unknown => continue,
             };
-            is_sent_back |= rack.send_back(&self.call.context, replica, &part.want, &mut part.data);
+            is_sent_back |= rack.send_back(&self.call, replica, &part.want, &mut part.data);
         }
         is_sent_back
     }

@@ -4,6 +4,7 @@
 //! serves what it has applied, and sends the consumer back when it cannot. Only the leader declares
 //! an offset too high or a log diverged, so a follower's lag never resets a consumer.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -155,12 +156,23 @@ impl RackFetch {
     /// After an error alone, franz-go stays with the follower unless the leader has changed.
     pub(super) fn send_back(
         &self,
-        context: &Context,
+        call: &Call,
         replica: Option<&Replica>,
         want: &FetchPosition,
         data: &mut PartitionData,
     ) -> bool {
-        if !self.is_local || !data.error_code.is_error() {
+        if !data.error_code.is_error() {
+            return false;
+        }
+        let context = &*call.context;
+        if call.session.is_librdkafka.load(Relaxed) {
+            // After an error, librdkafka moves to the previous leader. If it learns meanwhile that
+            // this broker leads, it stays there for good, unless it is redirected from any rack.
+            if data.current_leader.leader_id == context.broker.0 {
+                data.current_leader = Default::default();
+                return false;
+            }
+        } else if !self.is_local {
             return false;
         }
         let current = &data.current_leader;
