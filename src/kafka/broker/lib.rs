@@ -29,6 +29,7 @@ mod queue_metrics;
 mod reassignment;
 mod registration;
 mod remote_offsets;
+mod removal;
 pub mod repair;
 mod resource_metrics;
 mod retry;

@@ -159,6 +159,11 @@ impl Broker {
 
         partitions.replace_lost_replicas(home, &env.boot_id).await?;
         let (expel, expelled) = watch::channel(None);
+        if let Some(port) = &port {
+            let (membership, me) = (Arc::clone(membership), port.handler.me());
+            let removal = crate::removal::watch(membership, me, expel.clone());
+            partitions.tasks.spawn(removal);
+        }
         let mut reconciled = ReconcilerState::new(expel);
         reconcile(partitions, &mut reconciled).await;
         parts.start_tasks(&config, tuning, reconciled, &stopping);

@@ -718,7 +718,7 @@ impl Membership {
         Ok(foreign_cluster.filter(|_| !has_own))
     }
 
-    fn superseded(&self) -> BrokerError {
+    pub(super) fn superseded(&self) -> BrokerError {
         BrokerError::Cluster(format!(
             "broker {} is registered with a different data directory, which replaced this one: \
              the data here is stale; start with an empty directory",
@@ -726,7 +726,7 @@ impl Membership {
         ))
     }
 
-    fn removed(&self) -> BrokerError {
+    pub(super) fn removed(&self) -> BrokerError {
         BrokerError::Cluster(format!(
             "broker {} was removed from the cluster, and its data is stale: start with an empty \
              directory to join as a new broker",

@@ -12,7 +12,7 @@ from harness.latency import Latency
 from harness.load import Load
 from harness.moves import held, ottla, reassign, status, under_way, wait_moved
 from harness.routes import Routes
-from harness.table import expect, render
+from harness.table import eventually, expect, render
 
 from .records import TOPIC, Settings, clock
 
@@ -126,9 +126,11 @@ class Growth:
         said = ottla(cluster, 4, "cluster", "remove", "1")
         expect(f"removed while it runs: {said.text}", said.code, 1)
         expect("replicas on the drained broker's disk", directories(cluster, 1), [])
-        cluster.brokers[1].stop()
-        said = ottla(cluster, 4, "cluster", "remove", "1")
-        expect(f"remove: {said.text}", said.code, 0)
+        # While it is paused, the broker misses the entry that removes it.
+        cluster.brokers[1].pause()
+        eventually("remove", lambda: ottla(cluster, 4, "cluster", "remove", "1").code, 0, 60)
+        cluster.brokers[1].resume()
+        expect("the removed broker's exit code", cluster.brokers[1].exit_code(60), 1)
         with Routes(cluster.brokers[2].bootstrap) as routes:
             expect("brokers", sorted(routes.cluster()[2]), [2, 3, 4])
         refused(cluster, 1)
