@@ -105,7 +105,7 @@ impl<'a> Demotions<'a> {
         }));
         if partitions.iter().any(|it| it.shared_end < Some(it.end)) {
             self.outcome.warnings.push(format!(
-                "topic {} has offsets that the source lacks, so it is copied again, after any records in them are exported",
+                "topic {} has offsets that the source lacks, so it will be deleted here and copied again, after any records in them are exported",
                 topic.name
             ));
         }

@@ -72,7 +72,8 @@ pub(super) async fn run(args: &Args, rollback: Option<&RollbackOptions>) -> Resu
     warn(&checked.warnings);
     let effects = checked.topics.iter().map(|it| {
         format!(
-            "make topic {it} a read-only mirror of cluster {}",
+            "make topic {it} a read-only mirror of cluster {}; if it has offsets that the source \
+             lacks, delete it here and copy it again",
             checked.source_cluster
         )
     });
