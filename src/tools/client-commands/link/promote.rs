@@ -12,6 +12,7 @@ use ottla_cli_common::connect::Failure;
 use ottla_cli_common::notice;
 use ottla_cli_common::value::shown;
 use ottla_client::{Client, ClientError};
+use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateAclsRequest;
 use ottla_protocol::messages::create_acls::AclCreation;
 use ottla_state::access::{Pattern, ResourceType};
@@ -135,7 +136,13 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 
 async fn fence(source: &mut Client, topics: &[String]) -> Result<(), Failure> {
     // With allow.everyone.if.no.acl.found, a topic's first ACL would also deny all its readers.
-    let mut acls = ottla_admin_client::acls::describe_acls(source).await?;
+    let mut acls = match ottla_admin_client::acls::describe_acls(source).await {
+        Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => {
+            let why = "--fence needs ACLs, but the source does not enforce them (SECURITY_DISABLED): stop its producers, and omit --fence and --source-profile";
+            return Err(Failure::Rejected(why.to_owned()));
+        }
+        acls => acls?,
+    };
     acls.retain(|it| it.resource_type == ResourceType::Topic.code());
     let covers = |acl: &AclCreation, topic: &str| match acl.resource_pattern_type
         == Pattern::Literal.code()
