@@ -269,7 +269,7 @@ impl Job {
         let id = leader.replica.id();
         self.report.stored_bytes = state.manifest.bytes();
         self.report.unknown_objects = self.condition.unknown_objects;
-        let damage = self.condition.describe(state.kind());
+        let damage = self.condition.describe(leader, state.kind());
         if let (None, Some(why)) = (&self.report.damage, &damage) {
             tracing::warn!(partition = %id, why, "a verification has found damage in the object store");
         }

@@ -210,7 +210,7 @@ impl PartitionRequest {
             (Stage::Done, operation) => {
                 let mut outcome = std::mem::take(&mut self.outcome);
                 if !matches!(operation, Operation::Erase { .. }) {
-                    outcome.problem = condition.describe(state.kind()).or(outcome.problem);
+                    outcome.problem = condition.describe(leader, state.kind()).or(outcome.problem);
                     outcome
                         .notes
                         .extend((!self.skipped.is_empty()).then(|| self.skipped.to_string()));
@@ -261,7 +261,7 @@ impl PartitionRequest {
         let surplus = condition.verify_all(leader).await?;
         if !unknown {
             self.count_kept(&surplus);
-        } else if let Some(damage) = condition.describe(state.kind()) {
+        } else if let Some(damage) = condition.describe(leader, state.kind()) {
             self.outcome.problem = Some(format!(
                 "unknown objects are kept, because they may have lost records: {damage}"
             ));

@@ -118,7 +118,7 @@ impl Condition {
     }
 
     /// Describes the damage, if there is any.
-    pub(crate) fn describe(&self, kind: ArchiveKind) -> Option<String> {
+    pub(crate) fn describe(&self, leader: &Leader<'_>, kind: ArchiveKind) -> Option<String> {
         let offsets = self.damage.all();
         if offsets.is_empty() {
             return self
@@ -130,6 +130,9 @@ impl Condition {
             .as_ref()
             .map_or(String::new(), |it| format!(" (first object: {it})"));
         let advice = match self.is_repair_due() || kind == ArchiveKind::Compacted {
+            _ if leader.environment.is_read_only() => {
+                "this cluster only reads the prefix, so it cannot repair them: put the objects back, or run `ottla cluster verify` in the cluster that owns the prefix"
+            }
             true => "what the leader still has is being uploaded again",
             false => {
                 "put the objects back, or check their storage class and encryption key, and run `ottla cluster verify`, or skip the offsets with `ottla cluster verify --accept-loss`"
