@@ -7,6 +7,7 @@ use ottla_state::links::Link;
 use ottla_state::metadata::ClusterMetadata;
 
 use crate::environment::{Environment, selector};
+use crate::error::abridged;
 use crate::runtime::millis_since;
 
 /// Adds what this broker last saw at the source to the warnings of the topics task.
@@ -55,7 +56,7 @@ fn list(environment: &Environment, link: &Link, mut names: Vec<String>) -> Optio
         let is_selected = selector(link).ok()?;
         names.retain(|it| is_selected(it.as_str()));
     }
-    (!names.is_empty()).then(|| names.join(", "))
+    (!names.is_empty()).then(|| abridged(names).join(", "))
 }
 
 fn is_mirror(metadata: &ClusterMetadata, link: &Link, name: &str) -> bool {
