@@ -263,6 +263,9 @@ impl ClusterHandler {
     /// peer is accepted, also records its current address.
     fn check_and_add_peer(&self, from: &Introduction) -> PeerStatus {
         if let Some(membership) = self.membership() {
+            // Only the controller leader is guaranteed to have the latest list of brokers and
+            // directories, and only if it led before it read them.
+            let leads = membership.controller.leads();
             let (is_bootstrapped, known, is_declared_lost) =
                 membership.controller.read(|controller| {
                     let known = controller
@@ -274,9 +277,6 @@ impl ClusterHandler {
                         controller.is_directory_lost(from.directory),
                     )
                 });
-            // Only the controller leader is guaranteed to have the latest list of brokers and
-            // directories.
-            let leads = membership.controller.leads();
             let peer_status = match known {
                 _ if is_declared_lost => PeerStatus::Superseded,
                 Some(known) if leads && known != from.directory => PeerStatus::Superseded,
