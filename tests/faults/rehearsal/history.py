@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 ORDERS, TOTALS, JOBS, DEAD_LETTERS = "shop.orders", "shop.totals", "shop.jobs", "shop.dead"
 PARTITIONS = {ORDERS: 6, TOTALS: 3, JOBS: 3, DEAD_LETTERS: 1}
+INTERNAL_TOPICS = ("__consumer_offsets", "__transaction_state")
 BILLING, PIPELINE, WORKERS = "shop.billing", "shop.pipeline", "shop.workers"
 HEALTHY, FAILS, CRASHES = "healthy", "fails", "crashes"
 """The kinds of job. A job's key ends with its kind."""

@@ -16,7 +16,7 @@ from harness.login import Login
 from harness.routes import Routes
 from harness.table import eventually
 
-from .history import PARTITIONS
+from .history import INTERNAL_TOPICS, PARTITIONS
 
 PATIENCE_SECONDS = 300.0
 RACKS = {1: "a", 2: "a", 3: "b", 4: "b", 5: "c", 6: "c"}
@@ -61,6 +61,8 @@ class Site(Cluster):
             security_admin_password=f"file:{self.certs}/admin.password",
             registry_listen=f"127.0.0.1:{broker.port + 200}",
             topics_auto_create="false",
+            # A member that could not leave keeps its partitions for this long after each move of its coordinator.
+            groups_consumer_session_timeout_ms="20000",
         )
         return broker
 
@@ -128,7 +130,7 @@ class Primary(Site, Machines):
         with Routes(self.bootstrap, login=self.user("admin")) as routes:
             return [
                 f"{topic}-{partition}"
-                for topic in (*PARTITIONS, "__consumer_offsets", "__transaction_state")
+                for topic in (*PARTITIONS, *INTERNAL_TOPICS)
                 for partition, part in routes.view(topic).parts.items()
                 if len(set(map(self.rack, part.replicas))) < 3
             ]

@@ -12,7 +12,18 @@ from harness.stores import Proxy, SeaweedFS
 
 from . import observer
 from .clients import SCHEMA, Clients
-from .history import CRASHES, DEAD_LETTERS, JOBS, ORDERS, PARTITIONS, TOTALS, WORKERS, History, Incident
+from .history import (
+    CRASHES,
+    DEAD_LETTERS,
+    INTERNAL_TOPICS,
+    JOBS,
+    ORDERS,
+    PARTITIONS,
+    TOTALS,
+    WORKERS,
+    History,
+    Incident,
+)
 from .sites import RACKS, SEEDS, Primary, Site, say, wait_for
 
 # Short intervals and small segments fit months of rolls, uploads and compactions into an hour.
@@ -65,6 +76,8 @@ class Story:
         primary.cli = None
         self.clients.start()
         self.clients.wait_progress()
+        for topic in INTERNAL_TOPICS:
+            primary.run(f"topic alter {topic} --set segment.bytes=1048576")
         say(f"{len(primary.rack_violations())} partitions need the rack repair")
 
     def upgrade(self, release: Path) -> None:
@@ -79,6 +92,8 @@ class Story:
                 self.clients.wait_progress()
             primary.wait_until_succeeds("cluster status")
         say(primary.run("cluster upgrade --apply").strip())
+        # As in a new queue. Otherwise, a crashed worker's partitions wait until its session expires.
+        primary.wait_until_succeeds(f"queue config {WORKERS} --set share.assignment.mode=all")
         # Older cluster versions may dead-letter the jobs that a crashing worker holds beside the poison.
         self.clients.poisons.append(CRASHES)
         primary.wait_balanced()
