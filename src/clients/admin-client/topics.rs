@@ -12,6 +12,8 @@ use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest};
 use ottla_state::metadata::CoordinatorKind;
 
+use crate::configs::DESCRIBE_BATCH_SIZE;
+
 /// The first DeleteTopics version that identifies topics with structs instead of plain names
 /// (KIP-516).
 const STRUCTS_FROM: i16 = 6;
@@ -124,6 +126,35 @@ pub async fn latest_topic_configs(
         }
     }
     Ok(Some(configs))
+}
+
+/// Returns `min.insync.replicas` of the topics whose configs the user may describe.
+///
+/// # Errors
+/// Fails if no broker responds.
+pub async fn min_insync_replicas(
+    client: &mut Client,
+    topics: &[&str],
+) -> Result<BTreeMap<String, usize>, ClientError> {
+    let mut minimums = BTreeMap::new();
+    for topics in topics.chunks(DESCRIBE_BATCH_SIZE) {
+        let resources = Vec::from_iter(topics.iter().map(|name| DescribeConfigsResource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: (*name).into(),
+            configuration_keys: Some(vec!["min.insync.replicas".into()]),
+        }));
+        let request = DescribeConfigsRequest {
+            resources,
+            ..Default::default()
+        };
+        for result in client.call_any(&request).await?.results {
+            let value = result.configs.first().and_then(|it| it.value.as_deref());
+            if let Some(minimum) = value.and_then(|it| it.trim().parse::<usize>().ok()) {
+                minimums.insert(result.resource_name.to_string(), minimum);
+            }
+        }
+    }
+    Ok(minimums)
 }
 
 /// Creates a topic with the default replication factor. Returns `false` if it already exists.

@@ -97,6 +97,18 @@ def topic_with_one_replica(fixture: Fixture) -> None:
     expect_exit(can_stop(cluster, host, "--wait", "--allow-offline"), 0)
 
 
+def topic_that_needs_every_replica(fixture: Fixture) -> None:
+    cluster = start(fixture)
+    with Routes(cluster.bootstrap) as routes:
+        routes.create_topic("ledger", 1, min_insync_replicas="3")
+
+    refused = can_stop(cluster, 1, "--wait")
+    expect_exit(refused, 1)
+    for word in ("ledger", "min.insync.replicas", "--allow-offline"):
+        expect(f"the refusal mentions {word}", word in refused.stderr, True)
+    expect_exit(can_stop(cluster, 1, "--wait", "--allow-offline"), 0)
+
+
 def unused_admission_expires(fixture: Fixture) -> None:
     cluster = start(fixture)
     expect_exit(can_stop(cluster, 1, "--wait"), 0)

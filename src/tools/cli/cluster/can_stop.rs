@@ -1,5 +1,5 @@
 //! `ottla cluster can-stop`: approves one broker at a time to stop, and only if no partition would
-//! lose its majority.
+//! lose its majority or fall below `min.insync.replicas`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla_admin_client::broker_probe::{avoid_degraded, report_of};
 use ottla_admin_client::cluster_status::{describe, list_reassignments, of_metadata, partitions};
 use ottla_admin_client::health::{Partition, Reassignment};
+use ottla_admin_client::topics::min_insync_replicas;
 use ottla_cli_common::connect::{Connect, Failure, seconds};
 use ottla_cli_common::output::print_text;
 use ottla_cli_common::{notice, value};
@@ -16,6 +17,7 @@ use ottla_protocol::messages::describe_quorum::{
     DescribeQuorumRequestPartition, DescribeQuorumRequestTopic,
 };
 use ottla_protocol::messages::{DescribeQuorumRequest, MetadataRequest};
+use ottla_state::metadata::names::is_internal;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::stop_lock::{self, LockHolder};
@@ -46,7 +48,8 @@ pub struct Args {
     /// Retry for at most this many seconds. Implies --wait.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     wait_timeout: Option<Duration>,
-    /// Allow partitions with one or two replicas to go offline, since they cannot keep a majority.
+    /// Allow partitions with one or two replicas to go offline, and those that need every replica
+    /// for min.insync.replicas to reject acks=all writes.
     #[arg(long)]
     allow_offline: bool,
     #[command(flatten)]
@@ -171,8 +174,7 @@ async fn attempt(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
     verdict
 }
 
-/// Checks that the controller and every partition keep a majority of in-sync replicas without the
-/// broker.
+/// Checks that the controller and every partition keep enough in-sync replicas without the broker.
 async fn check(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
     let degraded = Box::pin(avoid_degraded(client)).await?;
     let brokers = describe(client).await?.brokers;
@@ -195,7 +197,7 @@ async fn check(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
         .filter(|it| !it.is_fenced && !degraded.contains(&it.broker_id))
         .map(|it| it.broker_id)
         .collect();
-    let mut quorums = partition_quorums(client).await?;
+    let mut quorums = Box::pin(partition_quorums(client)).await?;
     quorums.push(controller);
     let others = degraded.iter().filter(|id| **id != args.broker);
     let causes = others.map(|id| format!("broker {id} is degraded"));
@@ -286,6 +288,8 @@ struct Quorum {
     name: String,
     voters: Vec<i32>,
     in_sync: Vec<i32>,
+    /// `min.insync.replicas`, or 1 if it does not apply.
+    min_in_sync: usize,
 }
 
 fn evaluate_quorums(
@@ -310,19 +314,34 @@ fn evaluate_quorums(
         ));
     }
 
-    let loses_majority = |quorum: &&Quorum| {
+    let (need_all, mut below_minimum): (Vec<&Quorum>, Vec<&Quorum>) = others
+        .iter()
+        .copied()
+        .partition(|quorum| quorum.min_in_sync >= quorum.voters.len());
+    if !need_all.is_empty() && !allow_offline {
+        let names = list(&need_all);
+        return Verdict::Never(format!(
+            "{names} would reject acks=all writes, because min.insync.replicas requires every \
+             replica: lower it, or pass --allow-offline"
+        ));
+    }
+
+    let remaining = |quorum: &Quorum| {
         let stays = |voter: &&i32| {
             **voter != broker && up.contains(voter) && quorum.in_sync.contains(voter)
         };
-        2 * quorum.voters.iter().filter(stays).count() <= quorum.voters.len()
+        quorum.voters.iter().filter(stays).count()
     };
-    match &others
-        .into_iter()
-        .filter(loses_majority)
-        .collect::<Vec<_>>()[..]
-    {
-        [] => Verdict::Admitted,
-        at_risk => Verdict::NotNow(format!(
+    let mut below_majority: Vec<&Quorum> = others;
+    below_majority.retain(|&quorum| 2 * remaining(quorum) <= quorum.voters.len());
+    below_minimum.retain(|&quorum| remaining(quorum) < quorum.min_in_sync);
+    match (&below_majority[..], &below_minimum[..]) {
+        ([], []) => Verdict::Admitted,
+        ([], at_risk) => Verdict::NotNow(format!(
+            "{} would fall below min.insync.replicas",
+            list(at_risk)
+        )),
+        (at_risk, _) => Verdict::NotNow(format!(
             "{} would lose the majority of in-sync replicas",
             list(at_risk)
         )),
@@ -352,6 +371,7 @@ async fn controller(client: &mut Client) -> Result<Quorum, ClientError> {
         name: "the controller".to_owned(),
         voters: Vec::new(),
         in_sync: Vec::new(),
+        min_in_sync: 1,
     };
     for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
         ClientError::check(
@@ -379,6 +399,12 @@ async fn partition_quorums(client: &mut Client) -> Result<Vec<Quorum>, ClientErr
         .map(|it| ((it.topic.as_str(), it.partition), it))
         .collect();
 
+    // The coordinators' writes to internal topics need only a majority.
+    let mut topics = Vec::from_iter(all.iter().map(|it| it.topic.as_str()));
+    topics.dedup();
+    topics.retain(|name| !is_internal(name));
+    let minimums = min_insync_replicas(client, &topics).await?;
+
     let mut quorums = Vec::new();
     for partition in &all {
         let name = name_of(partition);
@@ -394,6 +420,7 @@ async fn partition_quorums(client: &mut Client) -> Result<Vec<Quorum>, ClientErr
             name,
             voters: partition.replicas.clone(),
             in_sync,
+            min_in_sync: minimums.get(&partition.topic).copied().unwrap_or(1),
         };
         let Some(Reassignment {
             adding, removing, ..
@@ -428,11 +455,38 @@ mod tests {
             name: "p".to_owned(),
             voters: voters.to_vec(),
             in_sync: in_sync.to_vec(),
+            min_in_sync: 1,
         };
+        verdict_of(quorum, up, allow_offline)
+    }
+
+    fn verdict_of(quorum: Quorum, up: &[i32], allow_offline: bool) -> &'static str {
         match evaluate_quorums(&[quorum], 1, &up.iter().copied().collect(), allow_offline) {
             Verdict::Admitted | Verdict::IsDown => "yes",
             Verdict::NotNow(_) => "wait",
             Verdict::Never(_) => "never",
+        }
+    }
+
+    #[test]
+    fn min_insync_replicas_must_stay_in_sync_without_the_broker() {
+        for (replicas, min_in_sync, in_sync, expected) in [
+            (3, 2, 1..=3, ["yes", "yes"]),
+            (3, 3, 1..=3, ["never", "yes"]),
+            (3, 4, 1..=3, ["never", "yes"]),
+            (3, 3, 1..=2, ["never", "wait"]),
+            (5, 4, 1..=5, ["yes", "yes"]),
+            (5, 4, 1..=4, ["wait", "wait"]),
+            (5, 4, 2..=5, ["yes", "yes"]),
+        ] {
+            let quorum = Quorum {
+                name: "p".to_owned(),
+                voters: (1..=replicas).collect(),
+                in_sync: in_sync.collect(),
+                min_in_sync,
+            };
+            let found = [false, true].map(|it| verdict_of(quorum.clone(), &quorum.voters, it));
+            assert_eq!(found, expected, "{min_in_sync} of {:?}", quorum.in_sync);
         }
     }
 
