@@ -242,6 +242,7 @@ def superseded(home: Path, port: int, newer: Path) -> None:
     try:
         cluster.start()
         upgrade(first, newer, 1, f"which supports cluster versions up to {NEWEST}", "--apply")
+        upgrade(third, ottla_binary(), 1, "broker 3 runs an older release")
         command = [str(ottla_binary()), "cluster", "status", "--exit-when-healthy", "--brokers", third.bootstrap]
         status = subprocess.check_output(command, text=True, timeout=PATIENCE)
         expect(f"the status at the older broker: {status!r}", "different releases" in status, True)

@@ -1,6 +1,8 @@
 //! `ottla cluster upgrade`.
 
-use ottla_admin_client::cluster_version::{ClusterVersions, fetch_cluster_versions};
+use ottla_admin_client::cluster_version::{
+    ClusterVersions, fetch_cluster_versions, fetch_newest_versions,
+};
 use ottla_admin_client::consent::Consent;
 use ottla_cli_common::connect::{Connect, Failure};
 use ottla_cli_common::output::print_text;
@@ -40,9 +42,24 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         );
     };
     if now >= newest {
+        // A broker that runs an older release knows of no newer cluster version.
+        let supported = Box::pin(fetch_newest_versions(&mut client)).await?;
+        if let Some(next) = supported.values().max().filter(|it| **it > now) {
+            let older = match supported.iter().find(|(_, it)| **it == newest) {
+                Some((id, _)) => format!("broker {id}"),
+                None => "the queried broker".to_owned(),
+            };
+            return Err(Failure::Data {
+                what: format!("cannot raise the cluster version to {next}"),
+                problem: format!(
+                    "{older} runs an older release, which supports cluster versions up to \
+                     {newest}: upgrade it first"
+                ),
+            });
+        }
         return print_text(&format!(
-            "The cluster version is {now}, the newest that this release supports: there is \
-             nothing to upgrade.\n"
+            "The cluster version is {now}, the newest that the reachable brokers support: there \
+             is nothing to upgrade.\n"
         ));
     }
 
