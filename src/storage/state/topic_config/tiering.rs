@@ -119,6 +119,8 @@ pub(crate) fn check(present: &Values, topic: &Values, defaults: &Values) -> Resu
             if local == SAME_AS_TOTAL { total } else { local },
         );
         if (0..lag).contains(&kept) {
+            // The total retention is the limit only if there is no local one.
+            let hint = if local == SAME_AS_TOTAL { &*hint } else { "" };
             return Err(format!(
                 "Invalid value {lag} for configuration {lag_name}: Value must not be more than the \
                  local retention, {kept}.{hint}"
@@ -145,5 +147,27 @@ fn check_retention(name: &str, total: i64, local: i64, is_read_only: bool) -> Re
              the identical value because there will be no more logs copied to the remote storage."
         )),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_copy_lag_gets_the_retention_hint_only_if_that_is_its_limit() {
+        for (local, ending) in [
+            ("1000", "local retention, 1000."),
+            ("-2", "604800000. (Set retention.ms on the topic.)"),
+        ] {
+            let configs = [
+                (REMOTE_ENABLE, "true"),
+                (COPY_LAG_MS, "700000000"),
+                ("local.retention.ms", local),
+            ];
+            let topic = Values::from(configs.map(|(name, it)| (name.to_owned(), it.to_owned())));
+            let error = check(&topic, &topic, &Values::new()).unwrap_err();
+            assert!(error.ends_with(ending), "{error}");
+        }
     }
 }
