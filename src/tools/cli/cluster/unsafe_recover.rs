@@ -269,28 +269,32 @@ fn print_partition_outcomes(
     refounded: &[(NamedPartition, Vec<BrokerId>)],
     gone: &[NamedPartition],
 ) -> Result<(), Failure> {
-    let row = |what: &str, (topic, partition): &NamedPartition, left: &[BrokerId]| {
-        [
-            topic.clone(),
-            partition.to_string(),
-            what.to_owned(),
-            ids(left),
-        ]
-    };
-    let mut rows: Vec<_> = refounded
-        .iter()
-        .map(|(named, left)| row("recovered from the longest surviving log", named, left))
-        .collect();
-    rows.extend(
-        gone.iter()
-            .map(|named| row("LOST: no surviving replica", named, &[])),
-    );
+    let rows = outcome_rows(refounded, gone);
     if rows.is_empty() {
         return Ok(());
     }
-    rows.sort();
     print_table(["TOPIC", "PARTITION", "OUTCOME", "SURVIVORS"], &rows)?;
     print_text("\n")
+}
+
+fn outcome_rows(
+    refounded: &[(NamedPartition, Vec<BrokerId>)],
+    gone: &[NamedPartition],
+) -> Vec<[String; 4]> {
+    let recovered = refounded
+        .iter()
+        .map(|(named, left)| (named, "recovered from the longest surviving log", ids(left)));
+    let lost = gone
+        .iter()
+        .map(|named| (named, "LOST: no surviving replica", ids(&[])));
+    let mut outcomes: Vec<_> = recovered.chain(lost).collect();
+    outcomes.sort();
+    outcomes
+        .into_iter()
+        .map(|((topic, index), what, left)| {
+            [topic.clone(), index.to_string(), what.to_owned(), left]
+        })
+        .collect()
 }
 
 fn partitions_as_json(
@@ -327,4 +331,17 @@ fn as_json(plan: &RecoveryPlan, applied: bool) -> serde_json::Value {
             ("intact", "whole"),
         ],
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partitions_are_listed_in_numeric_order() {
+        let named = |partition: i32| ("orders".to_owned(), partition);
+        let rows = outcome_rows(&[(named(10), vec![BrokerId(1)])], &[named(11), named(2)]);
+        let partitions: Vec<_> = rows.iter().map(|row| row[1].as_str()).collect();
+        assert_eq!(partitions, ["2", "10", "11"]);
+    }
 }
