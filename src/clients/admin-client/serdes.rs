@@ -24,7 +24,8 @@ use tokio::time::{Duration, Instant};
 
 use crate::registry::{self, RegisteredSchema, Registry, RegistryError, escape};
 
-/// How long a broker relies on a lookup for a topic, whose context may be changed.
+/// How long a broker relies on a lookup for a topic. The topic's context may be changed, and the
+/// schema deleted.
 const TOPIC_LOOKUP_TTL: Duration = Duration::from_secs(60);
 /// The space for a record's JSON in the first attempt, besides a multiple of its size.
 const JSON_BYTES_MIN: usize = 16 << 10;
@@ -299,7 +300,7 @@ impl SchemaCache {
             .as_deref()
             .unwrap_or(context_of(lookup.subject));
         let schema = Arc::new(parse(registry, &self.budget, context, found.schema).await?);
-        let ttl = self.topic_ttl.filter(|_| needs_context);
+        let ttl = self.topic_ttl.filter(|_| lookup.is_for_topic);
         self.insert(lookup, Ok(Arc::clone(&schema)), ttl)
             .map_err(|it| self.budget.refuse(it))?;
         Ok(schema)
@@ -408,4 +409,42 @@ async fn parse(
         .flatten()
         .unwrap_or_else(|| Err(InvalidSchema("the parser failed".to_owned())))
         .map_err(|error| RegistryError::new(INVALID_SCHEMA, format!("Invalid schema: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use ottla_net::BoxFuture;
+
+    use super::*;
+
+    struct OneSchema;
+
+    impl Registry for OneSchema {
+        fn send<'a>(
+            &'a mut self,
+            _method: &'a str,
+            _target: &'a str,
+            _body: Bytes,
+        ) -> BoxFuture<'a, Result<(u16, Bytes), RegistryError>> {
+            let body = Bytes::from_static(br#"{"context": ".", "schema": "\"int\""}"#);
+            Box::pin(async move { Ok((200, body)) })
+        }
+    }
+
+    #[tokio::test]
+    async fn a_schema_expires_whether_a_record_names_its_id_or_its_guid() {
+        let mut cache = SchemaCache::new(&MemoryBudget::default());
+        cache.topic_ttl = Some(Duration::ZERO);
+        for schema in [SchemaRef::Id(1), SchemaRef::Guid([7; 16])] {
+            let lookup = Lookup {
+                schema,
+                subject: "orders-value",
+                is_for_topic: true,
+            };
+            Box::pin(cache.fetch(&mut OneSchema, lookup)).await.unwrap();
+            let cached = cache.budget.cache().get(&cache.key(lookup));
+            assert!(cached.is_none(), "{schema:?}");
+        }
+    }
 }
