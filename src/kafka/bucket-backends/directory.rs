@@ -192,7 +192,7 @@ impl Root {
                 .open(&staged)?;
             file.write_all(bytes)?;
             file.sync_all()?;
-            self.publish(&staged, &target, mode)
+            self.publish(&staged, &target, mode, sync_directory)
         };
         let outcome = write();
         // A rename has removed it already. If this fails, it is removed as abandoned.
@@ -203,7 +203,13 @@ impl Root {
         })
     }
 
-    fn publish(&self, staged: &Path, target: &Path, mode: PutMode) -> io::Result<()> {
+    fn publish(
+        &self,
+        staged: &Path,
+        target: &Path,
+        mode: PutMode,
+        sync_parent: fn(&Path) -> io::Result<()>,
+    ) -> io::Result<()> {
         let parents = self.parents(target);
         let link = || {
             parents
@@ -224,11 +230,19 @@ impl Root {
                 outcome = link();
             }
         }
-        outcome?;
+        // Sync an existing object too. Callers rely on it, and the PUT that created it may have
+        // been interrupted before its syncs.
+        if outcome
+            .as_ref()
+            .is_err_and(|it| it.kind() != ErrorKind::AlreadyExists)
+        {
+            return outcome;
+        }
 
         // Another broker may have created a parent without having synced it yet.
-        parents.iter().try_for_each(|it| sync_directory(it))?;
-        File::open(&self.path)?.sync_all()
+        parents.into_iter().try_for_each(sync_parent)?;
+        File::open(&self.path)?.sync_all()?;
+        outcome
     }
 
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError> {
@@ -315,5 +329,30 @@ impl ObjectStore for DirectoryStore {
     fn delete<'a>(&'a self, names: &'a [String]) -> StoreFuture<'a, ()> {
         let names = names.to_vec();
         self.run(move |root| root.delete(&names))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retried_put_reports_an_existing_object_only_after_syncing_its_directory() {
+        let home = tempfile::tempdir().unwrap();
+        let root = Root {
+            url: String::new(),
+            path: home.path().to_owned(),
+        };
+        let (staged, target) = (root.path.join("staged"), root.path.join("series/object"));
+        fs::write(&staged, "data").unwrap();
+
+        for _ in 0..2 {
+            let unsynced = root.publish(&staged, &target, PutMode::Create, |_| {
+                Err(ErrorKind::TimedOut.into())
+            });
+            assert_eq!(unsynced.unwrap_err().kind(), ErrorKind::TimedOut);
+        }
+        let synced = root.publish(&staged, &target, PutMode::Create, sync_directory);
+        assert_eq!(synced.unwrap_err().kind(), ErrorKind::AlreadyExists);
     }
 }
