@@ -13,6 +13,7 @@ use crate::security::site::first_release;
 use crate::support::cli::{ottla, output_text};
 use crate::support::cluster::eventually;
 use crate::support::process::Process;
+use crate::support::server::Server;
 
 struct Pair {
     source: Process,
@@ -493,4 +494,28 @@ fn a_chain_of_links_is_promoted_from_its_head() {
     fs::write(directory.join("middle.properties"), profile).unwrap();
     run(&last, "link create middle --topics .*");
     await_output(&last, "link promote middle --all", "is itself a mirror");
+}
+
+#[test]
+fn a_link_closes_its_fetch_connection_to_a_broker_that_leads_none_of_its_partitions() {
+    let (pair, source) = (Pair::start(), Server::start());
+    let profile = format!("bootstrap.servers={}\n", source.address());
+    fs::write(pair.profile(), profile).unwrap();
+    let await_connections = |count: i64| {
+        let open = &source.context().metrics.connections_open;
+        eventually(
+            "the connections are as expected",
+            || open.get(),
+            |it| *it == count,
+        );
+    };
+    source.connect().create_topic("orders", 1);
+    run(&pair.target, "link create old --topics orders");
+    output_text(source.address(), &["produce", "orders"], b"a\n");
+    await_output(&pair.target, "consume orders --offset start --exit", "a\n");
+    // The other three are for metadata and syncs.
+    await_connections(4);
+
+    output_text(source.address(), &words("topic delete orders"), b"");
+    await_connections(3);
 }

@@ -20,6 +20,7 @@ use ottla_replica::{MirrorGuard, MirrorWrite, Replica};
 use ottla_server::handlers::batch_sampler::BatchSampler;
 use ottla_state::mirror::MirrorCommand;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 use super::append;
 use super::cursor::{Cursor, Fetched};
@@ -36,6 +37,9 @@ const LINK_BYTES: usize = 32 << 20;
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 const RESPONSE_BYTES_MIN: usize = 64 << 10;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a session stays without partitions. Its broker may have left the source for good. This
+/// outlasts the longest backoff, so that a failing partition does not reconnect for each retry.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// With more, a commit could time out only because it waits behind the others.
 const COMMITS_AT_ONCE: usize = 128;
 const TOPIC_IDS_FROM: i16 = 13;
@@ -87,7 +91,7 @@ struct Session<'a> {
     rounds: Vec<Round>,
 }
 
-/// Runs until the connection fails or the orders end.
+/// Runs until the connection fails, the orders end, or the session is idle.
 pub(super) async fn run(
     shared: &Shared,
     mut connection: Connection,
@@ -105,7 +109,10 @@ pub(super) async fn run(
     loop {
         let mut received = Vec::new();
         if (session.partitions.is_empty() || !orders.is_empty())
-            && orders.recv_many(&mut received, usize::MAX).await == 0
+            && timeout(IDLE_TIMEOUT, orders.recv_many(&mut received, usize::MAX))
+                .await
+                .unwrap_or(0)
+                == 0
         {
             return Ok(());
         }

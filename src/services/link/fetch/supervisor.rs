@@ -96,7 +96,7 @@ pub(crate) async fn run(environment: Arc<Environment>, runtime: Arc<LinkRuntime>
                     this.retry(id, fault);
                 }
             }
-            Some(Ok((broker, Err(error)))) = this.tasks.join_next() => this.session_failed(broker, error),
+            Some(Ok((broker, outcome))) = this.tasks.join_next() => this.session_ended(broker, outcome),
             () = sleep_until(next.unwrap_or(earliest)), if next.is_some() => {
                 Box::pin(this.assign_due()).await;
                 earliest = Instant::now() + Duration::from_millis(BACKOFF_MIN_MS);
@@ -225,10 +225,15 @@ impl Supervisor {
         self.refresh(id);
     }
 
-    fn session_failed(&mut self, broker: i32, error: ClientError) {
-        // The next client reads the profile again, which may have a new password.
-        self.client = None;
-        let fault = Fault::from(Error::from(error));
+    fn session_ended(&mut self, broker: i32, outcome: Result<(), ClientError>) {
+        let fault = match outcome {
+            Ok(()) => Fault::waiting("reconnecting to the source"),
+            Err(error) => {
+                // The next client reads the profile again, which may have a new password.
+                self.client = None;
+                Fault::from(Error::from(error))
+            }
+        };
         for id in self
             .sessions
             .remove(&broker)
@@ -237,6 +242,9 @@ impl Supervisor {
         {
             self.retry(id, fault.clone());
         }
+        self.shared
+            .sessions
+            .store(self.sessions.len(), Ordering::Relaxed);
     }
 
     async fn assign_due(&mut self) {
@@ -328,7 +336,7 @@ impl Supervisor {
             source,
             tombstones_ms: compacted.get(&topic.name).copied(),
         };
-        // If the session has just failed, its partitions are retried when it is joined.
+        // If the session has just ended, its partitions are retried when it is joined.
         _ = session.orders.send((id, Some(assignment)));
         Ok(())
     }
