@@ -290,7 +290,13 @@ impl Queues {
             .lock()
             .remove_expiry(session.member);
         let view = self.environment.view(&session.group, id)?;
-        let partition = self.led(id)?;
+        let partition = self.led(id).inspect_err(|_| {
+            // Kafka clients do not retry, so if the lease returns, the records would stay locked.
+            // The error leaves the outcome open, and a deposed leader cannot commit.
+            if let Some(partition) = self.loaded(id) {
+                drop(partition.acknowledge(&session.group, session.member, &acknowledgements));
+            }
+        })?;
         if !partition.load(&view)? {
             return Err(ErrorCode::INVALID_RECORD_STATE.into());
         }

@@ -22,6 +22,8 @@ use crate::apis::kit::Server;
 use crate::apis::share_kit::*;
 use crate::apis::transactions_kit::{Producer, until};
 use crate::apis::txn_commands::run;
+use crate::support::cli::{ottla, output_text};
+use crate::support::cluster::Cluster;
 use crate::support::transactional::{ABORT, COMMIT, V2};
 
 fn first_partition(worker: &Worker) -> PartitionId {
@@ -533,4 +535,46 @@ fn an_idle_queue_hibernates_while_a_worker_polls_it() {
         assert!(poll(), "polling woke the partition");
     }
     runtime.block_on(broker.stop()).unwrap();
+}
+
+#[test]
+fn an_acknowledgement_takes_effect_when_its_leader_regains_the_lease() {
+    let mut cluster = Cluster::start(|_| vec![("CLUSTER_BALANCE", "false".into())]);
+    for (line, input) in [
+        ("topic create jobs --partitions 1", ""),
+        ("queue create workers --topic jobs", ""),
+        ("produce jobs", "a\n"),
+    ] {
+        let arguments = Vec::from_iter(line.split(' '));
+        output_text(cluster.broker(1).address(), &arguments, input.as_bytes());
+    }
+    let mut client = cluster.broker(1).connect();
+    let describe = || {
+        let mut topics = client.ask(&MetadataRequest::default()).topics.into_iter();
+        topics.find(|it| it.name.as_deref() == Some(TOPIC)).unwrap()
+    };
+    let topic = until(describe, |it| {
+        it.partitions[0].leader_id == it.partitions[0].replica_nodes[0]
+    });
+    let leader = topic.partitions[0].leader_id;
+    let address = cluster.broker(leader).address();
+    let mut worker = Worker::connect(address, GROUP, "a");
+    worker.topic_id = topic.topic_id;
+    worker.expect(&[(0, 1)]);
+
+    let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    for id in followers {
+        cluster.kill(id);
+    }
+    let not_leader = ErrorCode::NOT_LEADER_OR_FOLLOWER;
+    until(|| worker.fetch(1).error_code, |it| *it == not_leader);
+    assert_eq!(worker.try_acknowledge(&[(0..=0, &[ACCEPT])]), not_leader);
+
+    // One follower cannot elect a leader that lacks the acknowledgement.
+    cluster.restart(followers[0]);
+    let arguments = ["queue", "describe", GROUP, "--format", "json"];
+    until(
+        || String::from_utf8(ottla(address, &arguments, b"").stdout).unwrap(),
+        |it| it.contains(r#""accepted": 1"#),
+    );
 }
