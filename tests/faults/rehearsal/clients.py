@@ -86,7 +86,7 @@ def read_topic(config: dict, topic: str) -> Iterator[Message]:
 class Clients:
     def __init__(self, site: Site, history: History, seed: int) -> None:
         self.site, self.history, self.draw = site, history, random.Random(seed)
-        self.poisons = [FAILS]
+        self.poisons, self.racks = [FAILS], [""]
         self.sequences: Counter[tuple[str, int]] = Counter()
         self.producing, self.consuming = threading.Event(), threading.Event()
         self.threads: dict[threading.Event, list[Future]] = {}
@@ -200,7 +200,7 @@ class Clients:
 
     def bill(self) -> None:
         """A member of a consumer group, which reads from its own rack."""
-        group = {"group.id": BILLING, "group.protocol": "consumer", "client.rack": self.draw.choice("abc")}
+        group = {"group.id": BILLING, "group.protocol": "consumer", "client.rack": self.draw.choice(self.racks)}
         with closing(Consumer(self.config("bill") | READER | group | {"auto.offset.reset": "earliest"})) as consumer:
             consumer.subscribe([ORDERS])
             for _ in self.lifetime():

@@ -96,6 +96,8 @@ class Story:
         primary.wait_until_succeeds(f"queue config {WORKERS} --set share.assignment.mode=all")
         # Older cluster versions may dead-letter the jobs that a crashing worker holds beside the poison.
         self.clients.poisons.append(CRASHES)
+        # As the changelog advises, because 0.2.0 brokers can stall a consumer that has a rack.
+        self.clients.racks = sorted(set(RACKS.values()))
         primary.wait_balanced()
         self.history.incidents.append(Incident("upgrade", primary.ids, began, ended=time.time(), healed=time.time()))
 
