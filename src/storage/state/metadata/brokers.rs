@@ -169,11 +169,23 @@ impl ClusterMetadata {
                     broker: old.broker,
                     incarnation,
                 };
-                records.push(Record::ReplicaReplaced {
+                let replaced = Record::ReplicaReplaced {
                     partition,
                     old,
                     new,
-                });
+                };
+                if self.is_reducing_to_one(partition) {
+                    // The replacement of a sole target replica records no lost voter, so nothing
+                    // would restore the quorum. Suspend the reassignment around it.
+                    let assign = |replicas| Record::ReplicasChanged {
+                        partition,
+                        replicas,
+                    };
+                    let all = self.group_replicas(partition);
+                    records.extend([assign(all), replaced, assign(vec![new])]);
+                } else {
+                    records.push(replaced);
+                }
                 incarnation = incarnation.next();
             } else if self.group_replicas(partition).contains(&old) {
                 records.push(Record::ReplicaDropped {

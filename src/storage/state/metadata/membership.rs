@@ -179,6 +179,15 @@ impl ClusterMetadata {
             .collect()
     }
 
+    /// Returns whether a partition whose replicas are all intact voters is being reduced to one.
+    pub(super) fn is_reducing_to_one(&self, partition: PartitionId) -> bool {
+        self.moving.get(&partition).is_some_and(|moving| {
+            self.replicas(partition).is_some_and(|it| it.len() == 1)
+                && moving.lost_voters.is_empty()
+                && self.iter_holders(partition).count() == 1 + moving.removing.len()
+        })
+    }
+
     pub(super) fn change_replicas(
         &mut self,
         partition: PartitionId,

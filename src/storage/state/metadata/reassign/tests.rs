@@ -272,6 +272,25 @@ fn invalid_reassignments_are_rejected_per_partition() {
     assert!(kinds[6].is_ok());
 }
 
+#[test]
+fn a_reduction_to_one_replica_survives_the_loss_of_the_targets_disk() {
+    for (brokers, needs_recovery) in [(&[1, 2][..], true), (&[1, 2, 3], false)] {
+        let mut cluster = Cluster::with(brokers);
+        let lost = cluster.replicas()[1];
+        cluster.reassign(Some(&[2]));
+        cluster.join(2, 9);
+
+        assert_eq!(cluster.wanted(), [2]);
+        let moving = cluster.state.pending_reassignment(PARTITION).unwrap();
+        assert_eq!(moving.lost_voters, [lost]);
+        assert_eq!(moving.adding, cluster.replicas());
+        assert_eq!(moving.removing.len(), brokers.len() - 1);
+        let remaining = cluster.state.quorum_lost_to_disk_failures().next();
+        let has_all = remaining.map(|(_, it)| it.has_all);
+        assert_eq!(has_all, needs_recovery.then_some(true));
+    }
+}
+
 /// A replica that loses its disk while it is being removed must not reopen as a voter.
 #[test]
 fn a_replica_that_loses_its_data_while_being_removed_is_dropped() {
