@@ -1,5 +1,6 @@
 //! `ottla broker ...` against the real binary, which owns the log filter.
 
+use ottla_state::{broker_config, topic_config};
 use serde_json::{Value, json};
 
 use crate::support::cli::{ottla, output_text};
@@ -187,4 +188,33 @@ fn a_logger_changes_what_the_broker_logs() {
         "Did you mean ottla_raft?",
     );
     assert_fails(&broker, "broker logger set loud", 1, "Valid log levels are");
+}
+
+#[test]
+fn every_dynamic_config_can_be_previewed_set_and_deleted() {
+    let broker = Process::start(&[]);
+    let of_topics = topic_config::DEFINITIONS
+        .iter()
+        .filter_map(|it| it.broker_name);
+    let others = broker_config::definitions().map(|it| it.name);
+    for name in of_topics.chain(others) {
+        let found = parsed(&broker, &format!("broker config get {name}"));
+        if found["configs"][0]["read_only"] == true {
+            continue;
+        }
+        let value = match name {
+            // Its default is the largest double, which the command does not accept as a rate.
+            broker_config::CLEANER_RATE => "1000000",
+            _ => found["configs"][0]["value"].as_str().unwrap(),
+        };
+        for (line, expected) in [
+            (format!("delete {name}"), "is not set"),
+            (format!("set {name}={value} --dry-run"), "would set"),
+            (format!("set {name}={value}"), "set "),
+            (format!("delete {name}"), "deleted"),
+        ] {
+            let output = text(&broker, &format!("broker config {line}"));
+            assert!(output.contains(expected), "{line}: {output}");
+        }
+    }
 }

@@ -15,9 +15,9 @@ use ottla_cli_common::{notice, value};
 use ottla_client::Client;
 use ottla_protocol::extension::ENFORCE;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult;
-use ottla_state::group_config;
 use ottla_state::metadata::configs::{DRAIN, THROTTLE_RATES};
 use ottla_state::topic_config::{self, Source};
+use ottla_state::{broker_config, group_config};
 use serde_json::json;
 
 use super::requests::{self, Change, Described, Target, brokers_cell, id_list};
@@ -157,7 +157,8 @@ impl BrokerConfig {
 
 type BrokerConfigs = BTreeMap<String, BrokerConfig>;
 
-fn by_name(described: &Described) -> BrokerConfigs {
+/// Returns the reported configs, and the defaults of the `named` ones that are hidden while unset.
+fn by_name(described: &Described, named: &[String]) -> BrokerConfigs {
     let mut configs = BrokerConfigs::new();
     for (broker, entries) in described {
         for entry in entries {
@@ -170,6 +171,18 @@ fn by_name(described: &Described) -> BrokerConfigs {
                 let values = &mut configs.entry(name.to_owned()).or_default().values;
                 let unset = (Source::Default.code(), None);
                 values.entry(unset).or_default().push(*broker);
+            }
+        }
+        for definition in broker_config::definitions() {
+            let name = definition.name;
+            if group_config::is_hidden_by_default(name)
+                && named.iter().any(|it| it == name)
+                && !entries.iter().any(|it| &*it.name == name)
+            {
+                let config = configs.entry(name.to_owned()).or_default();
+                config.documentation = definition.doc.to_owned();
+                let unset = (Source::Default.code(), Some(definition.default.to_owned()));
+                config.values.entry(unset).or_default().push(*broker);
             }
         }
     }
@@ -210,7 +223,7 @@ fn with_unit(name: &str, value: &str) -> String {
 async fn get(keys: &[String], format: Format, target: &Target) -> Result<(), Failure> {
     let (mut client, brokers) = target.connect().await?;
     let described = requests::describe(&mut client, BROKER_RESOURCE, &brokers).await?;
-    let mut configs = by_name(&described);
+    let mut configs = by_name(&described, keys);
     for key in keys {
         find(&configs, key)?;
     }
@@ -250,18 +263,16 @@ async fn get(keys: &[String], format: Format, target: &Target) -> Result<(), Fai
 
 async fn alter(changes: &[Change], consent: Consent, target: &Target) -> Result<(), Failure> {
     let (mut client, brokers) = target.select(consent.connect(&target.connect).await?)?;
-    let configs = by_name(&requests::describe(&mut client, BROKER_RESOURCE, &brokers).await?);
-    for (name, _) in changes {
+    let described = requests::describe(&mut client, BROKER_RESOURCE, &brokers).await?;
+    let names: Vec<String> = changes.iter().map(|(name, _)| name.clone()).collect();
+    let configs = by_name(&described, &names);
+    for name in &names {
         // These configs have commands of their own, which check and explain more.
         let command = [(DRAIN, "cluster drain"), (ENFORCE, "acl enforce")];
         if let Some((_, command)) = command.iter().find(|(it, _)| it == name) {
             return Err(Failure::Usage(format!(
                 "change {name} with `ottla {command}`"
             )));
-        }
-        // Brokers list these only once they are set.
-        if group_config::is_hidden_by_default(name) {
-            continue;
         }
         let config = find(&configs, name)?;
         if config.is_read_only {
@@ -284,7 +295,7 @@ async fn alter(changes: &[Change], consent: Consent, target: &Target) -> Result<
         None => ("the cluster".to_owned(), Source::DynamicDefaultBroker),
     };
     for (name, value) in changes {
-        let config = &configs[name];
+        let config = find(&configs, name)?;
         let [set, deleted] = if dry_run {
             ["would set", "would delete"]
         } else {
