@@ -4,6 +4,7 @@ use ottla_admin_client::configs::SET;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use ottla_state::group_config;
 
 use super::results::{Kind, Outcome, Results};
 use crate::migrate::inventory::Inventory;
@@ -24,21 +25,22 @@ pub(super) async fn copy(
         let (present, mut configs) = (present?, Vec::new());
         let wanted = source.group_configs.get(&group).into_iter().flatten();
         for (name, value) in wanted.filter(|(name, _)| !skip_config.contains(name)) {
+            let config = AlterableConfig {
+                name: name.as_str().into(),
+                config_operation: SET,
+                value: Some(value.as_str().into()),
+            };
+            let is_known =
+                present.get(name).is_some() || has_hidden(target, &group, &config).await?;
             let (outcome, reason) = match present.overrides.get(name) {
                 Some(own) if own == value => (Outcome::Unchanged, String::new()),
                 Some(_) => (
                     Outcome::Different,
                     format!("the target keeps its own {name}"),
                 ),
-                None if present.get(name).is_none() => {
-                    (Outcome::Skipped, format!("the target does not have {name}"))
-                }
+                None if !is_known => (Outcome::Skipped, format!("the target does not have {name}")),
                 None => {
-                    configs.push(AlterableConfig {
-                        name: name.as_str().into(),
-                        config_operation: SET,
-                        value: Some(value.as_str().into()),
-                    });
+                    configs.push(config);
                     continue;
                 }
             };
@@ -71,4 +73,30 @@ pub(super) async fn copy(
         }
     }
     Ok(())
+}
+
+/// Returns whether the target has a config that it does not list. An older target would reject all
+/// of the group's configs because of an unknown one.
+async fn has_hidden(
+    target: &mut Client,
+    group: &str,
+    config: &AlterableConfig,
+) -> Result<bool, ClientError> {
+    if !group_config::is_hidden_by_default(&config.name) {
+        return Ok(false);
+    }
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: GROUP_RESOURCE,
+            resource_name: group.into(),
+            configs: vec![config.clone()],
+        }],
+        validate_only: true,
+    };
+    // An invalid value has the same error code, and must be reported as a failure.
+    let responses = target.call_controller(&request).await?.responses;
+    Ok(!responses.iter().any(|it| {
+        let message = it.error_message.as_deref().unwrap_or_default();
+        message.contains("Unknown group config")
+    }))
 }
