@@ -3,7 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin_client::acls::describe_acls;
-use ottla_admin_client::quotas;
+use ottla_admin_client::impact::abbreviated;
+use ottla_admin_client::links::topics::fence_of;
+use ottla_admin_client::{links, quotas, rules};
+use ottla_base::printable::shown;
+use ottla_cli_common::notice;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
 use ottla_protocol::messages::create_acls::AclCreation;
@@ -35,6 +39,28 @@ fn entity_key(entity: &[EntityData]) -> BTreeMap<&Text, Option<&Text>> {
         .collect()
 }
 
+/// Returns whether `ottla link promote --fence` creates such an ACL. A user's own can be identical.
+fn may_be_fence(acl: &AclCreation) -> bool {
+    let fence = rules::creation(&fence_of(&acl.resource_name));
+    &*acl.resource_name != "*" && acl_key(acl) == acl_key(&fence)
+}
+
+/// Returns the topics that the target's links have promoted from the source.
+async fn promoted_topics(target: &mut Client, source: &Inventory) -> BTreeSet<String> {
+    let mut topics = BTreeSet::new();
+    // Kafka has no links. If they cannot be read, every Deny ACL is copied, which is the safe side.
+    for link in Box::pin(links::describe(target)).await.unwrap_or_default() {
+        if source.cluster_id.as_deref() == Some(link.source_cluster.as_str()) {
+            let promoted = link
+                .mirrors
+                .into_iter()
+                .filter(|it| !it.promoted_at.is_empty());
+            topics.extend(promoted.map(|it| it.topic).chain(link.retired));
+        }
+    }
+    topics
+}
+
 pub(super) async fn copy_acls(
     target: &mut Client,
     source: &Inventory,
@@ -46,6 +72,12 @@ pub(super) async fn copy_acls(
     }
     let present = describe_acls(target).await?;
     let present: BTreeSet<_> = present.iter().map(acl_key).collect();
+    let promoted = if source.acls.iter().any(may_be_fence) {
+        promoted_topics(target, source).await
+    } else {
+        BTreeSet::new()
+    };
+    let mut denied = Vec::new();
     let mut missing = Vec::new();
     for acl in &source.acls {
         let names = if present.contains(&acl_key(acl)) {
@@ -58,13 +90,29 @@ pub(super) async fn copy_acls(
             )
         } else if let Some(reason) = why_rejected(acl) {
             results.add(Kind::Acls, Outcome::Failed, reason)
-        } else if dry_run {
-            results.add(Kind::Acls, Outcome::Created, "")
+        } else if may_be_fence(acl) && promoted.contains(&*acl.resource_name) {
+            let reason = "a link has promoted the topic, so this ACL counts as its fence; if it is \
+                          your own, create it with `ottla acl deny`";
+            results.add(Kind::Acls, Outcome::Skipped, reason)
         } else {
-            missing.push(acl.clone());
-            continue;
+            if may_be_fence(acl) {
+                denied.push(acl.resource_name.to_string());
+            }
+            if !dry_run {
+                missing.push(acl.clone());
+                continue;
+            }
+            results.add(Kind::Acls, Outcome::Created, "")
         };
         names.insert(describe_acl(acl));
+    }
+    if !denied.is_empty() {
+        let topics = abbreviated(denied.iter());
+        notice!(
+            "ottla: warning: the ACLs to copy deny all users Write on {}; if `ottla link promote \
+             --fence` created them, delete them in the target after the copy",
+            shown(&topics)
+        );
     }
 
     // Deny ACLs go first, so that an interrupted copy allows nothing that the source denies.
