@@ -10,8 +10,8 @@ pub(super) fn check(inventory: &Inventory, findings: &mut Findings) {
     for group in &inventory.groups {
         let items = match group.group_type.to_lowercase().as_str() {
             "streams" => {
-                let message = "Ottla supports streams groups. Their committed offsets are \
-                               translated like those of consumer groups.";
+                let message = "Ottla supports streams groups. A cluster link and `ottla topic \
+                               import` copy their offsets, but MirrorMaker 2 does not.";
                 let fix = "Stop these applications before the last copy, and copy their internal \
                            topics too.";
                 findings.note(Check::StreamsGroups, message, fix)
