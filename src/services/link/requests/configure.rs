@@ -109,8 +109,8 @@ pub(super) async fn create(
         ..Default::default()
     };
     let link = with_settings(defaults, settings)?;
-    let outcome = survey(environment, &link).await?;
-    if outcome.topics.is_empty() {
+    let (outcome, has_matches) = survey(environment, &link).await?;
+    if !has_matches {
         return Err(Error::refused(
             "no topic that the link's user may Describe at the source matches --topics; each regular expression must match a whole name",
         ));
@@ -130,18 +130,22 @@ pub(super) async fn create(
 }
 
 /// Checks that the source allows what a link needs, and returns the topics that it would add.
-async fn survey(environment: &Environment, link: &Link) -> Result<Outcome> {
+/// Also returns whether any new topic matches, even one whose mirror cannot be created yet.
+async fn survey(environment: &Environment, link: &Link) -> Result<(Outcome, bool)> {
     let mut client = environment.connect(link).await?;
     let source = SourceTopics::all(&mut client).await?;
     let new = topics::discover(environment, link, &mut client, &source).await?;
     refuse_any(new.problems)?;
+    // These are only warnings, because the link keeps trying, and the cause may be temporary.
+    let (names, problems) = topics::preview(environment, &new.topics);
     let mut outcome = Outcome {
-        topics: new.topics.iter().map(|it| it.0.to_owned()).collect(),
+        topics: names,
+        warnings: abridged(problems),
         ..Default::default()
     };
     if link.syncs_acls {
         let (acls, warnings) = acls::read(&mut client).await?;
-        outcome.warnings = abridged(warnings);
+        outcome.warnings.extend(abridged(warnings));
         outcome
             .warnings
             .extend(acls::missing_users(environment, &acls));
@@ -153,7 +157,7 @@ async fn survey(environment: &Environment, link: &Link) -> Result<Outcome> {
                 .to_owned(),
         );
     }
-    Ok(outcome)
+    Ok((outcome, !new.topics.is_empty()))
 }
 
 pub(super) async fn alter(
@@ -165,7 +169,7 @@ pub(super) async fn alter(
     let needs_source = settings.topics.is_some() || settings.sync_schemas == Some(true);
     let link = with_settings(before.clone(), settings)?;
     let mut outcome = if needs_source {
-        survey(environment, &link).await?
+        survey(environment, &link).await?.0
     } else {
         Outcome::default()
     };

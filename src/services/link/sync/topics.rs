@@ -105,6 +105,47 @@ pub(crate) async fn discover<'a>(
     Ok(new)
 }
 
+/// Returns the names of the mirrors that could be created now, and why the others could not.
+pub(crate) fn preview(
+    environment: &Environment,
+    new: &[(&str, &MetadataResponseTopic, Values)],
+) -> (Vec<String>, Vec<String>) {
+    let (mut names, mut problems) = (Vec::new(), Vec::new());
+    let mut check = |topics: Vec<(NewTopic, Option<Mirror>)>| {
+        let decide = creation(environment, topics, false);
+        let (records, refused) = environment.read(decide);
+        problems.extend(refused);
+        for record in records {
+            if let Record::TopicCreated(topic) = record {
+                names.push(topic.name);
+            }
+        }
+    };
+    let (mut batch, mut partitions) = (Vec::new(), 0);
+    for (name, source, configs) in new {
+        let count = source.partitions.len().min(PARTITIONS_PER_REQUEST_MAX);
+        if partitions + count > PARTITIONS_PER_REQUEST_MAX {
+            check(std::mem::take(&mut batch));
+            partitions = 0;
+        }
+        partitions += count;
+        let configs = environment.read(|it| differences(environment, it, &Values::new(), configs));
+        let topic = NewTopic {
+            name: (*name).to_owned(),
+            partitions: count.try_into().expect("it is limited"),
+            replication_factor: -1,
+            assignments: Vec::new(),
+            configs: configs.into_iter().map(|it| (it.0, Some(it.1))).collect(),
+            // Nothing is committed, so any id will do.
+            id: TopicId([1; 16]),
+            start: 0,
+        };
+        batch.push((topic, None));
+    }
+    check(batch);
+    (names, problems)
+}
+
 pub(crate) async fn sync(
     environment: &Environment,
     link: &Link,
