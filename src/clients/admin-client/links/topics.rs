@@ -75,6 +75,9 @@ fn is_synced(name: &str, value: &str) -> bool {
     SYNCED.contains(&name) && (!name.starts_with("segment.") || is_valid())
 }
 
+/// The end of a link's warning about the source's fences.
+pub const FENCE_WARNING: &str = "counts as a fence, and is not copied";
+
 /// Returns the ACL that denies all users Write on a topic.
 #[must_use]
 pub fn fence_of(topic: &str) -> Acl {

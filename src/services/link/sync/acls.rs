@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use ottla_admin_client::acls::describe_acls;
-use ottla_admin_client::links::topics::fence_of;
+use ottla_admin_client::impact::{abbreviated, counted};
+use ottla_admin_client::links::topics::{FENCE_WARNING, fence_of};
 use ottla_admin_client::links::{LinkStatus, MirrorState};
 use ottla_client::Client;
 use ottla_protocol::error_code::ErrorCode;
@@ -168,12 +169,14 @@ pub(crate) async fn sync(
     let fences = source
         .iter()
         .filter(|it| is_fence(it) && is_selected(&it.name) && !topics.covers_promoted(it));
-    warnings.extend(fences.map(|it| {
-        format!(
-            "the source denies all users Write on topic {}; that ACL counts as a fence, and is not copied",
-            it.name
-        )
-    }));
+    let fenced: Vec<String> = fences.map(|it| it.name.clone()).collect();
+    if !fenced.is_empty() {
+        warnings.push(format!(
+            "the source denies all users Write on {} ({}); such an ACL {FENCE_WARNING}",
+            counted(fenced.len(), "topic"),
+            abbreviated(fenced.iter())
+        ));
+    }
     let owned: BTreeSet<Acl> =
         environment.read(|it| it.links().acls_of(&link.name).cloned().collect());
     if source.is_empty() && !owned.is_empty() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::counted;
-use ottla_admin_client::links::topics::fence_of;
+use ottla_admin_client::links::topics::{FENCE_WARNING, fence_of};
 use ottla_admin_client::links::{Action, LinkStatus, Outcome, PromoteOptions};
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::notice;
@@ -223,6 +223,8 @@ async fn promote(
         }
         sleep(CHECK_INTERVAL).await;
     };
+    let is_own_fence = |warning: &str| args.fence && warning.ends_with(FENCE_WARNING);
+    outcome.warnings.retain(|it| !is_own_fence(it));
     target.refuse_if_blocked("promote", &outcome, false)?;
 
     let cancellation =
@@ -254,7 +256,8 @@ async fn promote(
         .warnings
         .into_iter()
         .chain(link.warnings())
-        .chain(late);
+        .chain(late)
+        .filter(|it| !is_own_fence(it));
     outcome.warnings = BTreeSet::from_iter(warnings).into_iter().collect();
     Ok(outcome)
 }
