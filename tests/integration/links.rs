@@ -64,11 +64,16 @@ fn values(broker: &Process, topic: &str) -> String {
 impl Pair {
     /// The source has the topic `orders`, with the records a, b and c.
     fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    fn start_with(more: &[(&str, &str)]) -> Self {
         let profiles = tempfile::tempdir().unwrap();
-        let settings = [
+        let mut settings = vec![
             ("REGISTRY_LISTEN", "127.0.0.1:0"),
             ("LINKS_PROFILES_DIR", profiles.path().to_str().unwrap()),
         ];
+        settings.extend_from_slice(more);
         let pair = Self {
             source: Process::start(&settings),
             target: Process::start(&settings),
@@ -185,11 +190,7 @@ fn a_mirror_follows_its_source_and_continues_its_offsets_after_a_promotion() {
     pair.await_equal();
     run(target, "link pause old");
     source.connect().produce("orders", 0, 2, 1);
-    await_output(
-        target,
-        "link describe old",
-        "2 offsets were written at the source",
-    );
+    await_output(target, "link describe old", "wrote 2 offsets at the source");
     assert_fails(
         target,
         &pair.verify(),
@@ -200,7 +201,7 @@ fn a_mirror_follows_its_source_and_continues_its_offsets_after_a_promotion() {
     run(source, "topic delete orders-state");
     run(source, "topic create orders-state --partitions 1");
     feed(source, "produce orders-state", "1\n2\n3\n");
-    await_output(target, "link describe old", "3 offsets were written");
+    await_output(target, "link describe old", "wrote 3 offsets");
     run(target, "topic create orders-both --partitions 1");
     run(source, "topic create orders-both --partitions 1");
     assert_fails(target, "link promote old --all", 1, "already exists");
@@ -518,4 +519,76 @@ fn a_link_closes_its_fetch_connection_to_a_broker_that_leads_none_of_its_partiti
 
     output_text(source.address(), &words("topic delete orders"), b"");
     await_connections(3);
+}
+
+#[test]
+fn a_mirror_that_cannot_be_created_is_not_announced() {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(source, "topic create a.b --partitions 1");
+    run(target, "topic create a_b --partitions 1");
+    for flag in [" --dry-run", ""] {
+        let (code, text) = attempt(target, &format!("link create old --topics .*{flag}"), "");
+        assert_eq!(code, Some(0), "{text}");
+        assert!(text.contains("with 1 new mirror:\n  orders\n"), "{text}");
+        assert!(text.contains("cannot create topic a.b"), "{text}");
+    }
+}
+
+#[test]
+fn migrate_copy_sets_group_configs_that_are_hidden_while_unset() {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(
+        source,
+        "queue config app --set streams.num.warmup.replicas=3",
+    );
+    let copy = format!(
+        "migrate copy --only group-configs --source {}",
+        source.address()
+    );
+    assert!(run(target, &format!("{copy} --dry-run")).contains("to create"));
+    assert!(run(target, &copy).contains("created"));
+    assert!(run(target, &copy).contains("unchanged"));
+}
+
+#[test]
+fn migrate_copy_skips_only_the_fences_of_promoted_topics() {
+    let pair = Pair::start_with(&[("SECURITY_SUPER_USERS", "User:ANONYMOUS")]);
+    let Pair { source, target, .. } = &pair;
+    run(
+        source,
+        "acl deny --principal * --topic orders --topic frozen --operation write",
+    );
+    run(target, "link create old --topics orders");
+    pair.await_equal();
+    await_output(target, "link describe old", "counts as a fence");
+    let copy = format!("migrate copy --only acls --source {}", source.address());
+    let (_, text) = attempt(target, &format!("{copy} --dry-run"), "");
+    assert!(
+        text.contains("warning") && !text.contains("skipped"),
+        "{text}"
+    );
+
+    let promote = format!(
+        "link promote old --all --apply --wait 120 --fence --source-profile {}",
+        pair.profile()
+    );
+    let (code, text) = attempt(target, &promote, "");
+    assert!(
+        code == Some(0) && !text.contains("counts as a fence"),
+        "{text}"
+    );
+    let (_, text) = attempt(target, &copy, "");
+    assert!(text.contains("counts as its fence"), "{text}");
+    assert!(text.contains("deny all users Write on frozen;"), "{text}");
+    let acls = run(target, "acl list");
+    assert!(
+        acls.contains("frozen") && !acls.contains("orders"),
+        "{acls}"
+    );
+
+    source.connect().produce("orders", 0, 1, 1);
+    await_output(target, "link describe old", "wrote 1 offset at");
+    await_output(target, "link delete old --dry-run", "has 1 offset at");
 }

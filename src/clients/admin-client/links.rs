@@ -9,4 +9,4 @@ pub use request::{
     Action, FailoverOptions, LinkRequest, Outcome, PromoteOptions, change, describe,
 };
 pub use settings::{Patterns, Settings};
-pub use status::{LinkStatus, MirrorState, MirrorStatus, Progress, SyncStatus};
+pub use status::{LinkStatus, MirrorState, MirrorStatus, Progress, SyncStatus, counted_offsets};

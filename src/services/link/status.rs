@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use ottla_admin_client::links::{
-    LinkStatus, MirrorState, MirrorStatus, Progress, Settings, SyncStatus,
+    LinkStatus, MirrorState, MirrorStatus, Progress, Settings, SyncStatus, counted_offsets,
 };
 use ottla_base::ids::TopicId;
 use ottla_state::links::{Link, SchemaSync};
@@ -104,13 +104,13 @@ pub(crate) fn of_mirror(
     show_phase(&mut progress, mirror.phase(), link.is_paused);
     if mirror.late_offsets > 0 && mirror.failover.is_some() {
         progress.problem = Some(format!(
-            "the source has at least {} offsets that were never mirrored; stop its producers, and save those records (in Ottla, with `ottla link reverse`)",
-            mirror.late_offsets
+            "the source has at least {} that the link never mirrored; stop its producers, and save those records (in Ottla, with `ottla link reverse`)",
+            counted_offsets(mirror.late_offsets)
         ));
     } else if mirror.late_offsets > 0 {
         progress.problem = Some(format!(
-            "{} offsets were written at the source after the promotion, and are not mirrored; move that producer, and copy its records",
-            mirror.late_offsets
+            "a producer wrote {} at the source after the promotion, which the link does not mirror; move that producer, and copy its records",
+            counted_offsets(mirror.late_offsets)
         ));
     }
     let failover = mirror.failover.unwrap_or_default().partitions;

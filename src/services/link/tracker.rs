@@ -155,6 +155,7 @@ pub(crate) fn incompleteness(stored: &ottla_state::mirror::MirrorState) -> Optio
                 .to_owned()
         }
         0 => return None,
+        1 => "the source deleted 1 offset before it was mirrored".to_owned(),
         missed => format!("the source deleted {missed} offsets before they were mirrored"),
     };
     Some(format!(

@@ -91,7 +91,7 @@ fn a_failover_skips_unmirrored_offsets_and_the_old_source_exports_them_before_it
     await_output(
         target,
         "link describe old",
-        "2 offsets that were never mirrored",
+        "2 offsets that the link never mirrored",
     );
     assert_fails(
         target,

@@ -9,6 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use super::settings::Settings;
 
+/// Formats a number of offsets, such as `1 offset` or `2 offsets`.
+#[must_use]
+pub fn counted_offsets(count: i64) -> String {
+    format!("{count} offset{}", if count == 1 { "" } else { "s" })
+}
+
 /// The state of a mirror. A topic has the last state in this order that any partition has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]

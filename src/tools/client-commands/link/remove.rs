@@ -1,7 +1,7 @@
 //! `ottla link resync` and `ottla link delete`.
 
 use ottla_admin_client::consent::Consent;
-use ottla_admin_client::links::Action;
+use ottla_admin_client::links::{Action, counted_offsets};
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::value;
 
@@ -56,8 +56,8 @@ pub(super) async fn resync(
         .filter(|it| topics.contains(&it.topic));
     let effects = mirrors.map(|it| {
         format!(
-            "delete mirror {} with its {} offsets, including any records that the source no longer has, and the offsets that groups have committed for it here",
-            it.topic, it.progress.mirrored_offsets
+            "delete mirror {} with its {}, including any records that the source no longer has, and the offsets that groups have committed for it here",
+            it.topic, counted_offsets(it.progress.mirrored_offsets)
         )
     });
     let reviewed = consent.review_effects(&mut client, effects).await?;
@@ -87,8 +87,9 @@ pub(super) async fn delete(DeleteArgs { consent, target }: &DeleteArgs) -> Resul
         .filter(|it| it.late_offsets > 0);
     effects.extend(late.map(|it| {
         format!(
-            "forget that topic {} has {} offsets at the source that were never mirrored",
-            it.topic, it.late_offsets
+            "forget that topic {} has {} at the source that the link never mirrored",
+            it.topic,
+            counted_offsets(it.late_offsets)
         )
     }));
     let reviewed = consent.review_effects(&mut client, effects).await?;

@@ -5,7 +5,7 @@ mod compare;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ottla_admin_client::links::{LinkStatus, MirrorStatus, Patterns};
+use ottla_admin_client::links::{LinkStatus, MirrorStatus, Patterns, counted_offsets};
 use ottla_cli_common::connect::{Failure, Format};
 use ottla_cli_common::output::{print_json, print_table};
 use ottla_cli_common::value::shown;
@@ -102,10 +102,13 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 
     let rows = Vec::from_iter(results.iter().map(|(topic, result)| {
         let (verdict, detail) = match result {
-            Ok((offsets, 0)) => ("equal", format!("{offsets} offsets")),
+            Ok((offsets, 0)) => ("equal", counted_offsets(*offsets)),
             Ok((offsets, open)) => (
                 "equal",
-                format!("{offsets} offsets; {open} more are behind an open transaction"),
+                format!(
+                    "{}; {open} more behind an open transaction",
+                    counted_offsets(*offsets)
+                ),
             ),
             Err(Verdict::Different(how)) => ("different", how.clone()),
             Err(Verdict::Behind(how)) => ("behind", how.clone()),
