@@ -88,7 +88,7 @@ fn a_config_is_set_for_the_cluster_and_overridden_on_a_broker() {
         ("get colour", 4, "no broker config colour"),
         ("get --id 7", 4, "the online brokers are 1"),
         ("set log.retention.ms", 2, "expected KEY=VALUE"),
-        ("set log.retention.ms=1GB", 2, "log.retention.ms"),
+        ("set log.retention.ms=1GB", 2, "log.retention.ms: "),
         ("set compression.type=zip", 1, "must be one of"),
     ] {
         assert_fails(&broker, &format!("broker config {line}"), code, hint);

@@ -72,7 +72,10 @@ pub(super) fn word(text: &str) -> Result<String, String> {
 /// Pairs words of the form `KEY=VALUE...`, or the two words `KEY VALUE` that rpk takes.
 pub(super) fn pairs(words: &[String], form: &str) -> Result<Vec<(String, String)>, Failure> {
     let pair = |text: &str| {
-        config(text).map_err(|_| Failure::Usage(format!("expected {form}, but got {text}")))
+        config(text).map_err(|why| match text.split_once('=') {
+            Some((key, _)) if !key.is_empty() => Failure::Usage(why),
+            _ => Failure::Usage(format!("expected {form}, but got {text}")),
+        })
     };
     match words {
         [key, value] if !key.contains('=') => Ok(vec![pair(&format!("{key}={value}"))?]),
