@@ -64,6 +64,9 @@ enum RecoveryReason {
     /// The other voters have lost their disks. `has_all` is set if the survivors are known to have
     /// all acknowledged records.
     Outnumbered { has_all: bool },
+    /// The target of a reduction to one replica has lost its disk, and may already have been the
+    /// only voter. An older log is better than restarting empty, as a single replica does.
+    SoleVoterLost,
 }
 
 pub(crate) async fn run(partitions: Arc<Partitions>, mut stop: watch::Receiver<bool>) {
@@ -122,6 +125,15 @@ impl Partitions {
         found.retain(|id, (why, _)| {
             *why != RecoveryReason::Outnumbered { has_all: false } || forgets(id)
         });
+        for (id, (why, left)) in &mut found {
+            let is_lost = |voters: &BTreeSet<_>| !left.iter().any(|it| voters.contains(it));
+            if *why == (RecoveryReason::Outnumbered { has_all: true })
+                && let Some(replica) = self.replicas.get(*id)
+                && replica.group().members().voters.iter().any(is_lost)
+            {
+                *why = RecoveryReason::SoleVoterLost;
+            }
+        }
         found
     }
 
@@ -282,6 +294,11 @@ fn log_recovery(partition: PartitionId, why: RecoveryReason, last: Option<LogId>
             %partition, ?last,
             "most replicas of a partition with page-cache durability have lost data: recovering from this broker's \
              log; acknowledged records may be lost"
+        ),
+        RecoveryReason::SoleVoterLost => tracing::error!(
+            %partition, ?last,
+            "a partition was reduced to one replica, which has lost its disk: recovering from this broker's \
+             older log; acknowledged records may be lost"
         ),
         RecoveryReason::GivenUp => tracing::error!(
             %partition, ?last,

@@ -174,14 +174,13 @@ impl ClusterMetadata {
                     old,
                     new,
                 };
-                if self.is_reducing_to_one(partition) {
+                if let Some(all) = self.before_reduction(partition) {
                     // The replacement of a sole target replica records no lost voter, so nothing
                     // would restore the quorum. Suspend the reassignment around it.
                     let assign = |replicas| Record::ReplicasChanged {
                         partition,
                         replicas,
                     };
-                    let all = self.group_replicas(partition);
                     records.extend([assign(all), replaced, assign(vec![new])]);
                 } else {
                     records.push(replaced);

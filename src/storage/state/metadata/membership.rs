@@ -179,12 +179,19 @@ impl ClusterMetadata {
             .collect()
     }
 
-    /// Returns whether a partition whose replicas are all intact voters is being reduced to one.
-    pub(super) fn is_reducing_to_one(&self, partition: PartitionId) -> bool {
-        self.moving.get(&partition).is_some_and(|moving| {
-            self.replicas(partition).is_some_and(|it| it.len() == 1)
-                && moving.lost_voters.is_empty()
-                && self.iter_holders(partition).count() == 1 + moving.removing.len()
+    /// Returns the original replicas of a partition that is being reduced to one of them, unless
+    /// another of them was lost.
+    pub(super) fn before_reduction(&self, partition: PartitionId) -> Option<Vec<ReplicaId>> {
+        let moving = self.moving.get(&partition)?;
+        let [target] = self.replicas(partition)? else {
+            return None;
+        };
+        moving.original_replicas.clone().filter(|original| {
+            are_same(original, &self.group_replicas(partition))
+                && moving
+                    .lost_voters
+                    .iter()
+                    .all(|it| it.broker == target.broker)
         })
     }
 

@@ -278,6 +278,7 @@ fn a_reduction_to_one_replica_survives_the_loss_of_the_targets_disk() {
         let mut cluster = Cluster::with(brokers);
         let lost = cluster.replicas()[1];
         cluster.reassign(Some(&[2]));
+        cluster.join(2, 8);
         cluster.join(2, 9);
 
         assert_eq!(cluster.wanted(), [2]);
@@ -288,6 +289,8 @@ fn a_reduction_to_one_replica_survives_the_loss_of_the_targets_disk() {
         let remaining = cluster.state.quorum_lost_to_disk_failures().next();
         let has_all = remaining.map(|(_, it)| it.has_all);
         assert_eq!(has_all, needs_recovery.then_some(true));
+        cluster.reassign(None);
+        assert_eq!(cluster.wanted(), brokers);
     }
 }
 
