@@ -14,6 +14,7 @@ use super::producer::{Done, Producer, Protocol, SHORT_TIMEOUT, TIMEOUT};
 use super::readers::{Reader, settle};
 use super::{Plan, Script, check, run};
 use crate::cluster::schedule::{BROKERS, Fault, LinkFault, Step, between};
+use crate::cluster::sim_cluster::host;
 
 /// Broker roles: `COORDINATOR` is the transaction coordinator, markers to `FAR` are delayed, and
 /// markers to `NEAR` arrive normally.
@@ -180,6 +181,8 @@ fn an_old_coordinators_marker_that_ends_the_next_transaction_is_caught() {
         &[Protocol::V1],
         &schedule,
         async |context, mut producer| {
+            // Lookups at the isolated broker could outlast the connection that holds the marker.
+            producer.connections.bootstrap = Some(host(NEAR));
             let far = commit_by_half(context, &mut producer).await?;
             producer.begin(&[far]).await?;
             context.next_step().await;

@@ -40,6 +40,8 @@ pub struct Connections {
     /// Whether the last [`Self::call`] sent its request more than once. Each attempt may take
     /// effect.
     pub has_retried: bool,
+    /// The host that answers lookups, instead of a random one.
+    pub bootstrap: Option<String>,
 }
 
 impl Connections {
@@ -48,6 +50,7 @@ impl Connections {
             context: context.clone(),
             open: BTreeMap::new(),
             has_retried: false,
+            bootstrap: None,
         }
     }
 
@@ -182,12 +185,11 @@ impl Connections {
 
     /// Sends a request once, to any broker.
     pub async fn ask_any<R: Request>(&self, version: i16, request: &R) -> Option<R::Response> {
-        self.context
-            .clients
-            .any_broker(&mut self.context.draw(u64::MAX))
-            .await
-            .call(version, request)
-            .await
-            .ok()
+        let clients = &self.context.clients;
+        let mut client = match &self.bootstrap {
+            Some(host) => clients.connect(host).await.ok()?,
+            None => clients.any_broker(&mut self.context.draw(u64::MAX)).await,
+        };
+        client.call(version, request).await.ok()
     }
 }

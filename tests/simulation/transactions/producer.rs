@@ -54,7 +54,7 @@ impl Protocol {
 
 pub struct Producer {
     context: Context,
-    connections: Connections,
+    pub connections: Connections,
     pub id: String,
     pub protocol: Protocol,
     pub timeout: Duration,
