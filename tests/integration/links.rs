@@ -3,6 +3,8 @@
 mod failover;
 
 use std::fs;
+use std::io::{Write as _, read_to_string};
+use std::net::TcpStream;
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::MetadataRequest;
@@ -13,7 +15,6 @@ use crate::security::site::first_release;
 use crate::support::cli::{ottla, output_text};
 use crate::support::cluster::eventually;
 use crate::support::process::Process;
-use crate::support::server::Server;
 
 struct Pair {
     source: Process,
@@ -499,25 +500,24 @@ fn a_chain_of_links_is_promoted_from_its_head() {
 
 #[test]
 fn a_link_closes_its_fetch_connection_to_a_broker_that_leads_none_of_its_partitions() {
-    let (pair, source) = (Pair::start(), Server::start());
-    let profile = format!("bootstrap.servers={}\n", source.address());
-    fs::write(pair.profile(), profile).unwrap();
-    let await_connections = |count: i64| {
-        let open = &source.context().metrics.connections_open;
-        eventually(
-            "the connections are as expected",
-            || open.get(),
-            |it| *it == count,
-        );
+    let pair = Pair::start_with(&[("ADMIN_LISTEN", "127.0.0.1:0")]);
+    let connections = || {
+        let mut admin = TcpStream::connect(pair.source.port("admin").unwrap()).unwrap();
+        let request = b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n";
+        admin.write_all(request).unwrap();
+        let metrics = read_to_string(admin).unwrap();
+        let mut lines = metrics.lines();
+        lines.find_map(|it| it.strip_prefix("ottla_kafka_connections ")?.parse().ok())
     };
-    source.connect().create_topic("orders", 1);
+    let await_connections = |count: u32| {
+        eventually("the count is reached", connections, |it| *it == Some(count));
+    };
     run(&pair.target, "link create old --topics orders");
-    output_text(source.address(), &["produce", "orders"], b"a\n");
-    await_output(&pair.target, "consume orders --offset start --exit", "a\n");
+    await_output(&pair.target, "consume orders --offset start --exit", "c\n");
     // The other three are for metadata and syncs.
     await_connections(4);
 
-    output_text(source.address(), &words("topic delete orders"), b"");
+    run(&pair.source, "topic delete orders");
     await_connections(3);
 }
 
