@@ -1,6 +1,6 @@
 //! Asks each broker about its own health, without waiting long for one that hangs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_client::{Client, ClientError};
@@ -75,6 +75,18 @@ pub async fn report_of(
         }
         _ => Ok(OttlaDescribeHealthResponse::default()),
     }
+}
+
+/// Returns the newest cluster version that each reachable broker supports, by broker id.
+pub async fn fetch_newest_versions(client: &mut Client) -> Result<BTreeMap<i32, i16>, ClientError> {
+    client.metadata(Some(&[]), false).await?;
+    let requests = Vec::from_iter(client.brokers().keys().map(|id| (*id, versions_request())));
+    let limit = probe_timeout(client);
+    let responses = client.call_each(requests, limit).await;
+    Ok(responses
+        .into_iter()
+        .filter_map(|(id, response)| Some((id, cluster_versions(&response.ok()?)?.newest)))
+        .collect())
 }
 
 /// Flags the running brokers that are unreachable, degraded or full, and the poor links.

@@ -1,12 +1,8 @@
 //! Queries the cluster version.
 
-use std::collections::BTreeMap;
-
 use ottla_client::{Client, ClientError};
 use ottla_protocol::extension::LEVEL_FEATURE;
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-
-use crate::broker_probe::probe_timeout;
 
 /// The current cluster version, and the newest version that the queried broker supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,18 +20,6 @@ pub async fn fetch_cluster_versions(
 ) -> Result<Option<ClusterVersions>, ClientError> {
     let request = versions_request();
     Ok(cluster_versions(&client.call_any(&request).await?))
-}
-
-/// Returns the newest cluster version that each reachable broker supports, by broker id.
-pub async fn fetch_newest_versions(client: &mut Client) -> Result<BTreeMap<i32, i16>, ClientError> {
-    client.metadata(Some(&[]), false).await?;
-    let requests = Vec::from_iter(client.brokers().keys().map(|id| (*id, versions_request())));
-    let limit = probe_timeout(client);
-    let responses = client.call_each(requests, limit).await;
-    Ok(responses
-        .into_iter()
-        .filter_map(|(id, response)| Some((id, cluster_versions(&response.ok()?)?.newest)))
-        .collect())
 }
 
 pub(crate) fn versions_request() -> ApiVersionsRequest {

@@ -1,8 +1,7 @@
 //! `ottla cluster upgrade`.
 
-use ottla_admin_client::cluster_version::{
-    ClusterVersions, fetch_cluster_versions, fetch_newest_versions,
-};
+use ottla_admin_client::broker_probe::fetch_newest_versions;
+use ottla_admin_client::cluster_version::{ClusterVersions, fetch_cluster_versions};
 use ottla_admin_client::consent::Consent;
 use ottla_cli_common::connect::{Connect, Failure};
 use ottla_cli_common::output::print_text;
