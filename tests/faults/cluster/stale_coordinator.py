@@ -6,7 +6,7 @@ import itertools
 from contextlib import closing
 from pathlib import Path
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from harness.cluster import Cluster
 from harness.login import Login
 from harness.measure import run_ottla
@@ -60,7 +60,11 @@ def commit_around_a_kill(cluster: Cluster, config: dict[str, object]) -> None:
             producer.commit_transaction()
 
         def is_listed() -> bool:
-            return victim in producer.list_topics(timeout=PATIENCE_SECONDS).brokers
+            try:
+                return victim in producer.list_topics(timeout=2).brokers
+            except KafkaException:
+                # librdkafka may queue the request for the killed broker, and never sends it elsewhere.
+                return True
 
         commit(1)
         cluster.brokers[victim].kill()
