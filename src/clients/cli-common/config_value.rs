@@ -3,7 +3,7 @@
 
 use ottla_config::lenient;
 use ottla_state::topic_config::{ConfigType, Definition};
-use ottla_state::{group_config, topic_config};
+use ottla_state::{broker_config, group_config, topic_config};
 
 use crate::quantity::{format_duration, format_size, parse_duration, parse_size};
 
@@ -47,6 +47,13 @@ fn unlimited(name: &str) -> Option<i64> {
     }
 }
 
+/// Returns whether the config is a double, and `text` has an exponent, as in Java's `1.0E7`.
+fn is_scientific(name: &str, text: &str) -> bool {
+    text.contains(['e', 'E'])
+        && text.parse::<f64>().is_ok_and(f64::is_finite)
+        && broker_config::find(name).is_some_and(|it| matches!(it.kind, ConfigType::Double))
+}
+
 /// Converts a value with a unit, such as `7d`, `1GiB` or `forever`, to the number that the config
 /// takes. Integers, and the values of configs without a unit, are returned unchanged.
 ///
@@ -56,6 +63,7 @@ pub fn parse_value(name: &str, typed: &str) -> Result<String, String> {
     let text = lenient::normalize_dashes(typed);
     match unit_of(name) {
         Some(_) if text.is_empty() || text.parse::<i64>().is_ok() => Ok(text),
+        Some(_) if is_scientific(name, &text) => Ok(text),
         Some(unit) => match to_number(name, unit, &text) {
             Ok(number) => Ok(number.to_string()),
             Err(why) => Err(format!("{name}: {why}")),
@@ -134,6 +142,8 @@ mod tests {
             ("retention.ms", "99999999999999999999", "the maximum is"),
             ("retention.ms", "1GB", "expected a duration"),
             ("log.retention.hours", "90m", "whole number of hours"),
+            ("segment.bytes", "1.0E7", "expected a size"),
+            (broker_config::CLEANER_RATE, "1E999", "expected a size"),
             ("segment.bytes", "forever", "cannot be unlimited"),
         ] {
             let error = parse_value(name, typed).unwrap_err();

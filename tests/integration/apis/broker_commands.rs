@@ -202,11 +202,7 @@ fn every_dynamic_config_can_be_previewed_set_and_deleted() {
         if found["configs"][0]["read_only"] == true {
             continue;
         }
-        let value = match name {
-            // Its default is the largest double, which the command does not accept as a rate.
-            broker_config::CLEANER_RATE => "1000000",
-            _ => found["configs"][0]["value"].as_str().unwrap(),
-        };
+        let value = found["configs"][0]["value"].as_str().unwrap();
         for (line, expected) in [
             (format!("delete {name}"), "is not set"),
             (format!("set {name}={value} --dry-run"), "would set"),
