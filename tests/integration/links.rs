@@ -15,6 +15,7 @@ use crate::security::site::first_release;
 use crate::support::cli::{ottla, output_text};
 use crate::support::cluster::eventually;
 use crate::support::process::Process;
+use crate::support::server::Server;
 
 struct Pair {
     source: Process,
@@ -496,6 +497,16 @@ fn a_chain_of_links_is_promoted_from_its_head() {
     fs::write(directory.join("middle.properties"), profile).unwrap();
     run(&last, "link create middle --topics .*");
     await_output(&last, "link promote middle --all", "is itself a mirror");
+}
+
+#[test]
+fn a_link_to_an_embedded_broker_fails_with_the_cause() {
+    let (pair, source) = (Pair::start(), Server::start());
+    let profile = format!("bootstrap.servers={}\n", source.address());
+    fs::write(pair.profile(), profile).unwrap();
+    source.connect().create_topic("orders", 1);
+    let create = "link create old --topics orders";
+    assert_fails(&pair.target, create, 3, "Embedded brokers never start them");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! The links of a source that is an Ottla cluster.
 
+use std::time::Duration;
+
 use ottla_admin_client::links::{self, LinkStatus, MirrorState, MirrorStatus};
 use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
@@ -8,6 +10,9 @@ use ottla_protocol::error_code::ErrorCode;
 
 use crate::environment::{Environment, SOURCE_TIMEOUT};
 use crate::error::{Error, Result, refuse_any};
+
+/// Outlasts the client's retries, so that the source's last error is reported instead of a timeout.
+const LIST_TIMEOUT: Duration = SOURCE_TIMEOUT.saturating_add(Duration::from_secs(2));
 
 #[derive(Default)]
 pub(crate) struct SourceLinks(Vec<LinkStatus>);
@@ -18,7 +23,7 @@ impl SourceLinks {
         if client.any().await?.version(ApiKey::OttlaLink).is_err() {
             return Ok(Self::default());
         }
-        match tokio::time::timeout(SOURCE_TIMEOUT, Box::pin(links::describe(client))).await {
+        match tokio::time::timeout(LIST_TIMEOUT, Box::pin(links::describe(client))).await {
             Ok(Ok(all)) => Ok(Self(all)),
             Ok(Err(Failure::Client(it)))
                 if it.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) =>

@@ -22,7 +22,8 @@ async fn run(call: &Call, change: &[u8]) -> Result<Vec<u8>, ApiError> {
     let links = links.ok_or_else(|| {
         (
             ErrorCode::BROKER_NOT_AVAILABLE,
-            "Cluster links have not started on this broker.".to_owned(),
+            "Cluster links have not started on this broker. Embedded brokers never start them."
+                .to_owned(),
         )
     });
     if change.is_empty() {
