@@ -357,3 +357,26 @@ fn librdkafka_is_not_left_at_a_former_leader() {
         Ok(())
     });
 }
+
+#[test]
+fn librdkafka_that_ignores_the_leader_sees_the_partition_leaderless_once() {
+    in_one_epoch(|racks| {
+        for is_producer in [true, false] {
+            let mut client = racks.connect(racks.follower);
+            client.ask(&api_versions("librdkafka", "2"));
+            let ask = || {
+                if is_producer {
+                    let _ = client.try_produce(TOPIC, 0, 1, 10);
+                } else {
+                    client.ask_in(VERSION, &racks.request("", 0));
+                }
+                let seen = [leadership(&mut client), leadership(&mut client)];
+                racks.ask(racks.follower, |_| seen)
+            };
+            wait_until("the routing is reset", ask, |seen| {
+                *seen == [None, Some((racks.leader, racks.epoch))]
+            })?;
+        }
+        Ok(())
+    });
+}

@@ -23,6 +23,7 @@ pub mod handlers;
 pub mod listener;
 pub mod log_limiter;
 pub mod memory;
+mod misrouting;
 pub mod parsed_schemas;
 pub mod reply;
 mod reply_queue;

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_base::ids::RaftIndex;
+use ottla_base::ids::{PartitionId, RaftIndex};
 use ottla_base::sync::Mutex;
 use ottla_metrics::TrafficMeter;
 use ottla_protocol::api::ApiKey;
@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::listener::OpenListener;
+use crate::misrouting::Misrouting;
 use crate::telemetry::ClientTelemetry;
 
 /// The burst window: a client that was idle may use this much unused quota at once. Topics are
@@ -58,6 +59,7 @@ pub struct Session {
     /// Whether the client is based on librdkafka, and whether its last Produce expected a response.
     pub(super) is_librdkafka: AtomicBool,
     pub(super) awaits_acks: AtomicBool,
+    pub(super) misrouting: Mutex<Misrouting>,
     /// Created when the connection first produces or fetches records.
     pub(super) traffic: OnceLock<Arc<TrafficMeter>>,
     pub(super) telemetry: Mutex<ClientTelemetry>,
@@ -77,6 +79,7 @@ impl Session {
             has_asked: Default::default(),
             is_librdkafka: false.into(),
             awaits_acks: false.into(),
+            misrouting: Mutex::default(),
             traffic: OnceLock::new(),
             telemetry: Mutex::default(),
         })
@@ -92,6 +95,16 @@ impl Session {
         let is_librdkafka = self.is_librdkafka.load(Relaxed);
         session.is_librdkafka.store(is_librdkafka, Relaxed);
         session
+    }
+
+    /// Returns the leader id and epoch for a rejected request, and records the rejection.
+    pub(super) fn redirect(&self, context: &Context, id: PartitionId) -> (i32, i32) {
+        let (leader, epoch) = context.leader_hint(id);
+        if leader >= 0 && leader != context.broker.0 && self.is_librdkafka.load(Relaxed) {
+            let now = Instant::now();
+            self.misrouting.lock().record(id, epoch, now);
+        }
+        (leader, epoch)
     }
 
     pub(super) fn event(

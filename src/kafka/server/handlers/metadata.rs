@@ -275,7 +275,25 @@ fn failed(error_code: ErrorCode, name: Option<Text>, topic_id: TopicId) -> Metad
 }
 
 fn describe(call: &Call, view: TopicView) -> MetadataResponseTopic {
-    handle_leaderless(call, describe_some(call, view, |_| true), true)
+    let mut topic = handle_leaderless(call, describe_some(call, view, |_| true), true);
+    reset_misrouted(call, &mut topic);
+    topic
+}
+
+/// Reports each misrouted partition as leaderless once, which makes the client route it again.
+fn reset_misrouted(call: &Call, topic: &mut MetadataResponseTopic) {
+    let now = Instant::now();
+    let mut misrouting = call.session.misrouting.lock();
+    misrouting.expire(now);
+    for partition in &mut topic.partitions {
+        let id = PartitionId {
+            topic: topic.topic_id,
+            partition: PartitionIndex(partition.partition_index),
+        };
+        if misrouting.take(id, partition.leader_epoch) {
+            (partition.error_code, partition.leader_id) = (ErrorCode::LEADER_NOT_AVAILABLE, -1);
+        }
+    }
 }
 
 /// Speeds up the elections that the client may be waiting for (decision 19). If a topic has few

@@ -470,12 +470,14 @@ fn add_leader_hint(
     id: PartitionId,
     mut response: PartitionProduceResponse,
 ) -> PartitionProduceResponse {
-    if call.version() >= 10 && response.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER {
-        let (leader_id, leader_epoch) = call.context.leader_hint(id);
-        response.current_leader = LeaderIdAndEpoch {
-            leader_id,
-            leader_epoch,
-        };
+    if response.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER {
+        let (leader_id, leader_epoch) = call.session.redirect(&call.context, id);
+        if call.version() >= 10 {
+            response.current_leader = LeaderIdAndEpoch {
+                leader_id,
+                leader_epoch,
+            };
+        }
     }
     response
 }

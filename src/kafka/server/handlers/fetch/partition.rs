@@ -58,7 +58,7 @@ impl PartitionRead {
         match (&place, topic) {
             (PartitionLocation::Unknown, _) => data.aborted_transactions = Some(Vec::new()),
             (PartitionLocation::Unserved, Ok(topic)) => {
-                data.current_leader = current_leader(call, partition_id(topic, &key));
+                data.current_leader = current_leader(call, partition_id(topic, &key), error_code);
             }
             _ => {}
         }
@@ -110,13 +110,17 @@ pub(super) fn failed(call: &Call, id: PartitionId, code: ErrorCode) -> Partition
         code
     };
     PartitionData {
-        current_leader: current_leader(call, id),
+        current_leader: current_leader(call, id, code),
         ..empty(id.partition.0, code)
     }
 }
 
-fn current_leader(call: &Call, id: PartitionId) -> LeaderIdAndEpoch {
-    let (leader_id, leader_epoch) = call.context.leader_hint(id);
+fn current_leader(call: &Call, id: PartitionId, code: ErrorCode) -> LeaderIdAndEpoch {
+    let (leader_id, leader_epoch) = if code == ErrorCode::NOT_LEADER_OR_FOLLOWER {
+        call.session.redirect(&call.context, id)
+    } else {
+        call.context.leader_hint(id)
+    };
     LeaderIdAndEpoch {
         leader_id,
         leader_epoch,
