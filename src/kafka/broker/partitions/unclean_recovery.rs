@@ -14,6 +14,9 @@
 //! A partition that was being reassigned may still have a quorum on the target brokers, so a
 //! partition with a serving leader is never recovered. The survivors are given enough time for an
 //! election before the partition is considered leaderless.
+//!
+//! Conversely, a reassignment can lose the quorum of its new voters while the old ones keep theirs.
+//! Only the Raft logs show that, so brokers also check their replicas of such partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -23,9 +26,11 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use ottla_base::ids::{BrokerId, LogId, PartitionId, ReplicaId};
 use ottla_log::Log;
+use ottla_raft::group::Members;
 use ottla_raft::transport::lending;
 use ottla_raft::transport::lending::End;
 use ottla_raft::transport::link::Link;
+use ottla_state::metadata::lost_majority::RemainingReplicas;
 use ottla_state::metadata::{ClusterMetadata, PartitionScope};
 use ottla_state::topic_config::Durability;
 use tokio::sync::watch;
@@ -36,7 +41,7 @@ use super::state::Partitions;
 use crate::retry::LoggedReason;
 use crate::tasks::stopped;
 
-/// The polling interval while any partition is waiting for recovery.
+/// The polling interval while a local partition is waiting for recovery or being reassigned.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The maximum number of partitions checked concurrently.
@@ -69,6 +74,23 @@ enum RecoveryReason {
     SoleVoterLost,
 }
 
+/// A partition that needs recovery.
+struct QuorumLoss {
+    reason: RecoveryReason,
+    survivors: Vec<ReplicaId>,
+    /// The local membership, if it is the only evidence of the loss.
+    stalled: Option<Members>,
+}
+
+impl QuorumLoss {
+    /// Returns `false` if another disk was lost since, so that `reason` may no longer hold.
+    fn is_current(&self, controller: &ClusterMetadata, id: PartitionId) -> bool {
+        let replicas = controller.group_replicas(id);
+        self.reason == RecoveryReason::GivenUp
+            || self.survivors.iter().all(|it| replicas.contains(it))
+    }
+}
+
 pub(crate) async fn run(partitions: Arc<Partitions>, mut stop: watch::Receiver<bool>) {
     tokio::select! {
         biased;
@@ -90,9 +112,8 @@ async fn recovery_loop(partitions: &Partitions) {
 }
 
 impl Partitions {
-    /// Returns the partitions that need recovery and have a surviving local replica, each with the
-    /// reason and the list of survivors.
-    fn needing_recovery(&self) -> BTreeMap<PartitionId, (RecoveryReason, Vec<ReplicaId>)> {
+    /// Returns the partitions that need recovery and have a surviving local replica.
+    fn needing_recovery(&self, moving: &[PartitionId]) -> BTreeMap<PartitionId, QuorumLoss> {
         let mut found: BTreeMap<PartitionId, (RecoveryReason, Vec<ReplicaId>)> =
             self.controller.read(|controller| {
                 let given_up = controller
@@ -113,6 +134,26 @@ impl Partitions {
                 given_up.chain(outnumbered).collect()
             });
         found.retain(|_, (_, left)| left.iter().any(|replica| replica.broker == self.node.me()));
+        let others = moving.iter().filter(|id| !found.contains_key(id));
+        let mut due: BTreeMap<_, _> = others
+            .filter_map(|id| Some((*id, self.stalled_reassignment(*id)?)))
+            .collect();
+
+        for (id, (mut reason, survivors)) in found {
+            let is_lost = |voters: &BTreeSet<_>| !survivors.iter().any(|it| voters.contains(it));
+            if reason == (RecoveryReason::Outnumbered { has_all: true })
+                && let Some(replica) = self.replicas.get(id)
+                && replica.group().members().voters.iter().any(is_lost)
+            {
+                reason = RecoveryReason::SoleVoterLost;
+            }
+            let loss = QuorumLoss {
+                reason,
+                survivors,
+                stalled: None,
+            };
+            due.insert(id, loss);
+        }
 
         // Check the `page-cache-topics` file too. A topic that uses `fsync` now may have had
         // unsynced records when the power failed.
@@ -122,33 +163,64 @@ impl Partitions {
                 |wanted: &AssignedPartition| wanted.config.durability == Durability::PageCache;
             self.page_cache_topics.has(id.topic) || wanted.get(id).is_some_and(is_page_cache)
         };
-        found.retain(|id, (why, _)| {
-            *why != RecoveryReason::Outnumbered { has_all: false } || forgets(id)
+        due.retain(|id, loss| {
+            loss.reason != RecoveryReason::Outnumbered { has_all: false } || forgets(id)
         });
-        for (id, (why, left)) in &mut found {
-            let is_lost = |voters: &BTreeSet<_>| !left.iter().any(|it| voters.contains(it));
-            if *why == (RecoveryReason::Outnumbered { has_all: true })
-                && let Some(replica) = self.replicas.get(*id)
-                && replica.group().members().voters.iter().any(is_lost)
-            {
-                *why = RecoveryReason::SoleVoterLost;
-            }
-        }
-        found
+        due
     }
 
-    /// Recovers all partitions that are ready. Returns whether any partition needed recovery.
+    /// Checks whether the local replica's membership has lost a quorum during a reassignment.
+    fn stalled_reassignment(&self, id: PartitionId) -> Option<QuorumLoss> {
+        // A follower that is catching up passes through old memberships, so its leader decides.
+        let is_other = |leader| leader != self.node.me() && self.node.is_alive(leader);
+        if self
+            .node
+            .leader(id)
+            .is_some_and(|(leader, _)| is_other(leader))
+        {
+            return None;
+        }
+        let replica = self.replicas.get(id)?;
+        let (me, members) = (replica.group().me(), replica.group().members());
+        let (reason, survivors) = self.controller.read(|controller| {
+            let left = controller.remaining_in_stalled_reassignment(id, &members.voters)?;
+            let is_complete = members.voters.iter().any(|set| set.contains(&me))
+                || controller.iter_holders(id).any(|it| it == me.broker);
+            let is_declared = |broker| controller.is_lost(broker);
+            let reason = match stall_reason(&members.voters, &left, is_declared) {
+                reason @ RecoveryReason::GivenUp => reason,
+                reason if left.has_all || is_complete => reason,
+                _ => return None,
+            };
+            Some((reason, left.replicas))
+        })?;
+        Some(QuorumLoss {
+            reason,
+            survivors,
+            stalled: Some(members),
+        })
+    }
+
+    /// Recovers all partitions that are ready. Returns whether any must be checked again.
     async fn recover_all(&self, looks: &mut BTreeMap<PartitionId, RecoveryWait>) -> bool {
-        let due = self.needing_recovery();
+        let moving: Vec<PartitionId> = self.controller.read(|controller| {
+            let is_local = |id: &PartitionId| {
+                let replicas = controller.group_replicas(*id);
+                replicas.iter().any(|it| it.broker == self.node.me())
+            };
+            let all = controller.pending_reassignments().map(|(id, _)| id);
+            all.filter(is_local).collect()
+        });
+        let due = self.needing_recovery(&moving);
         let mut known = std::mem::take(looks);
-        let has_left = !due.is_empty();
+        let has_left = !due.is_empty() || !moving.is_empty();
         let due: Vec<_> = due
             .into_iter()
-            .map(|(id, (why, left))| (id, why, left, known.remove(&id).unwrap_or_default()))
+            .map(|(id, loss)| (id, loss, known.remove(&id).unwrap_or_default()))
             .collect();
-        let looking = futures::stream::iter(due).map(|(id, why, left, mut look)| async move {
-            let found = self.check_recovery(id, why, &left, &mut look).await;
-            (id, look, found.map(|(me, last)| (id, why, me, last)))
+        let looking = futures::stream::iter(due).map(|(id, loss, mut look)| async move {
+            let found = self.check_recovery(id, &loss, &mut look).await;
+            (id, look, found.map(|(me, last)| (id, loss, me, last)))
         });
         let looked_at: Vec<_> = looking
             .buffer_unordered(MAX_CONCURRENT_CHECKS)
@@ -162,16 +234,29 @@ impl Partitions {
         }
 
         for some in may_go_on.chunks(MAX_RECOVERIES_PER_ENTRY) {
-            let replicas: Vec<_> = some.iter().map(|(id, _, me, _)| (*id, *me)).collect();
+            let stalled = some
+                .iter()
+                .filter_map(|(id, loss, ..)| Some((*id, &loss.stalled.as_ref()?.voters[..])))
+                .collect();
             let refound = |controller: &ClusterMetadata| {
-                Ok::<_, Infallible>((controller.decide_force_recovery(&replicas), ()))
+                let valid = some
+                    .iter()
+                    .filter(|(id, loss, ..)| loss.is_current(controller, *id));
+                let valid: Vec<_> = valid.collect();
+                let replicas: Vec<_> = valid.iter().map(|(id, _, me, _)| (*id, *me)).collect();
+                Ok::<_, Infallible>((controller.decide_recovery(&replicas, &stalled), valid))
             };
-            if let Err(error) = self.controller.change(refound).await {
-                tracing::warn!(%error, "failed to record the unclean recovery of partitions with the controller; will retry");
-                break;
+            match self.controller.change(refound).await {
+                Ok(recovered) => {
+                    for (id, loss, _, last) in recovered {
+                        log_recovery(*id, loss.reason, *last);
+                    }
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "failed to record the unclean recovery of partitions with the controller; will retry");
+                    break;
+                }
             }
-            some.iter()
-                .for_each(|(id, why, _, last)| log_recovery(*id, *why, *last));
         }
         has_left
     }
@@ -181,15 +266,15 @@ impl Partitions {
     async fn check_recovery(
         &self,
         id: PartitionId,
-        why: RecoveryReason,
-        left: &[ReplicaId],
+        loss: &QuorumLoss,
         look: &mut RecoveryWait,
     ) -> Option<(ReplicaId, Option<LogId>)> {
-        let me = left
+        let me = loss
+            .survivors
             .iter()
             .copied()
             .find(|replica| replica.broker == self.node.me())?;
-        match self.compare_logs(id, why, (me, left), look).await {
+        match self.compare_logs(id, loss, me, look).await {
             Ok(last) => Some((me, last)),
             Err(waits) => {
                 if look.logged.should_log(&waits) {
@@ -205,19 +290,20 @@ impl Partitions {
     async fn compare_logs(
         &self,
         id: PartitionId,
-        why: RecoveryReason,
-        (me, left): (ReplicaId, &[ReplicaId]),
+        loss: &QuorumLoss,
+        me: ReplicaId,
         look: &mut RecoveryWait,
     ) -> Result<Option<LogId>, String> {
         let replica = self
             .replicas
             .get(id)
             .ok_or("the partition is not open on this broker")?;
-        let log = Arc::clone(replica.log());
+        let (log, left) = (Arc::clone(replica.log()), &loss.survivors);
         // A leader without a quorum recovers immediately: it has every committed entry, and no
         // other replica can be elected. Waiting would never end, because new replicas acknowledge
         // the leader before they become voters, which makes the partition look healthy.
-        if why != RecoveryReason::GivenUp
+        if loss.reason != RecoveryReason::GivenUp
+            && loss.stalled.is_none()
             && replica.group().term().is_some()
             && lacks_quorum(&replica.group().members().voters, left)
         {
@@ -241,7 +327,22 @@ impl Partitions {
             .max_by_key(|id| id.index);
         let ends = self.fetch_log_ends(&log, &links, committed).await?;
 
-        if let Some((leader, _)) = ends.iter().find(|(_, end)| end.serves) {
+        if let Some(members) = &loss.stalled {
+            let holders = self.fetch_log_ends(&log, &links, members.at).await?;
+            let now = self.replicas.get(id).map(|it| it.group().members());
+            let last = ends[&me.broker].last.map(|it| it.index);
+            let is_current = now.is_some_and(|now| now.at == members.at && now.last >= last);
+            if !is_current || can_revert(&members.voters, left, &holders) {
+                look.unserved = None;
+                return Err("the membership may still change".to_owned());
+            }
+        }
+        // The leader of a stalled reassignment keeps its lease, although it cannot commit.
+        let is_stalled = |broker| broker == me.broker && loss.stalled.is_some();
+        if let Some((leader, _)) = ends
+            .iter()
+            .find(|(broker, end)| end.serves && !is_stalled(**broker))
+        {
             look.unserved = None;
             return Err(format!(
                 "broker {leader} is the leader, and a majority of the voters are online"
@@ -284,6 +385,45 @@ fn lacks_quorum(voters: &[BTreeSet<ReplicaId>], there: &[ReplicaId]) -> bool {
         .any(|set| 2 * set.iter().filter(|voter| there.contains(voter)).count() <= set.len())
 }
 
+/// Returns what justifies the recovery of a stalled reassignment.
+fn stall_reason(
+    voters: &[BTreeSet<ReplicaId>],
+    left: &RemainingReplicas,
+    is_declared_lost: impl Fn(BrokerId) -> bool,
+) -> RecoveryReason {
+    let has_half = |set: &BTreeSet<ReplicaId>| {
+        2 * left.replicas.iter().filter(|it| set.contains(it)).count() >= set.len()
+    };
+    // Declaring a minority lost is no consent to losing records.
+    let is_given_up = |set: &BTreeSet<ReplicaId>| {
+        2 * set.iter().filter(|it| is_declared_lost(it.broker)).count() >= set.len()
+    };
+    if left.has_all {
+        RecoveryReason::Outnumbered { has_all: true }
+    } else if voters.iter().all(|set| has_half(set) || is_given_up(set)) {
+        RecoveryReason::GivenUp
+    } else if voters
+        .last()
+        .is_some_and(|new| new.len() == 1 && !has_half(new))
+    {
+        RecoveryReason::SoleVoterLost
+    } else {
+        RecoveryReason::Outnumbered { has_all: false }
+    }
+}
+
+/// Returns whether the survivors that lack the membership entry are a majority of the previous
+/// voters, and so could elect a leader that overwrites it.
+fn can_revert(
+    voters: &[BTreeSet<ReplicaId>],
+    survivors: &[ReplicaId],
+    ends: &BTreeMap<BrokerId, End>,
+) -> bool {
+    let mut without_entry = survivors.to_vec();
+    without_entry.retain(|it| !ends.get(&it.broker).is_some_and(|end| end.holds));
+    !lacks_quorum(&voters[..voters.len().min(1)], &without_entry)
+}
+
 fn log_recovery(partition: PartitionId, why: RecoveryReason, last: Option<LogId>) {
     match why {
         RecoveryReason::Outnumbered { has_all: true } => tracing::warn!(
@@ -313,7 +453,7 @@ fn best_survivor(ends: &BTreeMap<BrokerId, End>) -> Option<BrokerId> {
     let whole = ends.iter().filter(|(_, end)| end.holds);
     let order = |end: &End| end.last.map(|last| (last.term, last.index));
     whole
-        .max_by_key(|(broker, end)| (order(end), std::cmp::Reverse(**broker)))
+        .max_by_key(|(broker, end)| (order(end), end.serves, std::cmp::Reverse(**broker)))
         .map(|(broker, _)| *broker)
 }
 
@@ -356,6 +496,39 @@ mod tests {
         ));
         assert!(!lacks_quorum(&[BTreeSet::from([old, new])], &there));
         assert!(!lacks_quorum(&[BTreeSet::from([old, lost, new])], &there));
+    }
+
+    fn replicas<T: FromIterator<ReplicaId>>(brokers: &[i32]) -> T {
+        let replica = |broker: &i32| ReplicaId {
+            broker: BrokerId(*broker),
+            incarnation: Incarnation(1),
+        };
+        brokers.iter().map(replica).collect()
+    }
+
+    #[test]
+    fn a_stalled_reassignment_is_given_up_only_with_half_of_its_voters() {
+        let left = RemainingReplicas {
+            replicas: replicas(&[1]),
+            has_all: false,
+        };
+        let reason = |declared: &[i32]| {
+            stall_reason(&[replicas(&[1, 2, 3])], &left, |it| {
+                declared.contains(&it.0)
+            })
+        };
+        assert_eq!(reason(&[3]), RecoveryReason::Outnumbered { has_all: false });
+        assert_eq!(reason(&[2, 3]), RecoveryReason::GivenUp);
+    }
+
+    #[test]
+    fn a_majority_of_the_old_voters_can_revert_a_joint_membership() {
+        let voters = [replicas(&[1, 2, 3]), replicas(&[1, 4])];
+        let survivors: Vec<_> = replicas(&[1, 2, 3]);
+        for (holds, expected) in [([true, false, false], true), ([true, true, false], false)] {
+            let ends = (1..).map(BrokerId).zip(holds.map(|it| end((1, 1), it)));
+            assert_eq!(can_revert(&voters, &survivors, &ends.collect()), expected);
+        }
     }
 
     #[test]

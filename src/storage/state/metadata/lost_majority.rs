@@ -17,6 +17,8 @@
 //! which replicas survive. Otherwise new brokers could replace the lost ones before recovery, and
 //! the partition would appear to have a quorum.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex, RaftIndex, ReplicaId};
 
 use super::error::{ControllerError, ErrorKind};
@@ -64,6 +66,35 @@ impl ClusterMetadata {
             replicas: group,
             // A replica that is being removed may be a copy that never became a voter.
             has_all: self.holders(partition).len() == moving.lost_voters.len(),
+        })
+    }
+
+    /// Returns the remaining replicas of a partition that is being reassigned, if one of the
+    /// `voters` sets in a replica's log has lost its quorum. The metadata alone does not show how
+    /// far the membership change got.
+    #[must_use]
+    pub fn remaining_in_stalled_reassignment(
+        &self,
+        partition: PartitionId,
+        voters: &[BTreeSet<ReplicaId>],
+    ) -> Option<RemainingReplicas> {
+        let newest = voters.iter().flatten().map(|it| it.incarnation).max()?;
+        let is_recovered =
+            matches!(self.initial_replicas(partition)?, [only] if only.incarnation > newest);
+        let is_metadata_stale = newest >= self.next_incarnation;
+        if is_recovered || is_metadata_stale || !self.moving.contains_key(&partition) {
+            return None;
+        }
+
+        let mut replicas = self.group_replicas(partition);
+        replicas.retain(|it| !self.is_lost(it.broker));
+        let compare_with_half = |set: &BTreeSet<ReplicaId>| {
+            (2 * replicas.iter().filter(|it| set.contains(it)).count()).cmp(&set.len())
+        };
+        let worst = voters.iter().map(compare_with_half).min()?;
+        worst.is_le().then_some(RemainingReplicas {
+            replicas,
+            has_all: worst.is_eq(),
         })
     }
 
@@ -159,10 +190,24 @@ impl ClusterMetadata {
     /// loss. A partition is skipped unless that replica is still one of its survivors.
     #[must_use]
     pub fn decide_force_recovery(&self, partitions: &[(PartitionId, ReplicaId)]) -> Vec<Record> {
+        self.decide_recovery(partitions, &BTreeMap::new())
+    }
+
+    /// Like [`Self::decide_force_recovery`], but also accepts the `stalled` reassignments, each
+    /// with the voter sets in the replica's log.
+    #[must_use]
+    pub fn decide_recovery(
+        &self,
+        partitions: &[(PartitionId, ReplicaId)],
+        stalled: &BTreeMap<PartitionId, &[BTreeSet<ReplicaId>]>,
+    ) -> Vec<Record> {
         let is_left = |(partition, old): &&(PartitionId, ReplicaId)| {
             let outnumbered = || {
-                self.remaining_after_disk_failures(*partition)
-                    .map(|left| left.replicas)
+                let left = match stalled.get(partition) {
+                    Some(voters) => self.remaining_in_stalled_reassignment(*partition, voters),
+                    None => self.remaining_after_disk_failures(*partition),
+                };
+                left.map(|left| left.replicas)
             };
             self.survivors(*partition)
                 .map(<[_]>::to_vec)

@@ -165,7 +165,8 @@ impl ClusterMetadata {
     }
 
     /// Returns all replicas in a partition's Raft group, including those that are being removed.
-    pub(super) fn group_replicas(&self, partition: PartitionId) -> Vec<ReplicaId> {
+    #[must_use]
+    pub fn group_replicas(&self, partition: PartitionId) -> Vec<ReplicaId> {
         let removing = self
             .moving
             .get(&partition)
