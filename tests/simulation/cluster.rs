@@ -28,6 +28,7 @@ mod resting;
 pub mod schedule;
 mod script;
 pub mod sim_cluster;
+mod stalled_reassignment;
 mod tests;
 mod trims;
 mod upgrade;

@@ -1,0 +1,142 @@
+//! Tests reassignments that stall in joint consensus, because a voter that the new set needs loses
+//! its disk. Any 24 consecutive seeds cover every combination of move, remedy and timing.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::clients::{ClientContext, pause};
+use super::schedule::{BROKERS, Fault, Step};
+use super::script::{play, until, whole};
+use super::{Plan, drive};
+use crate::draw;
+use crate::sim_broker::FaultAt;
+use crate::tuning::drawn;
+
+/// The latency of all links, which lets the script act between two messages.
+const ONE_WAY_MS: u64 = 10;
+const SETTLES_WITHIN: Duration = Duration::from_secs(30);
+/// The brokers before and after each move, counted from the leader. The last target loses its disk.
+const MOVES: [(&[usize], &[usize]); 4] = [
+    (&[0, 1, 2], &[0, 1]),
+    (&[0, 1, 2], &[1]),
+    (&[0, 1], &[0, 2]),
+    (&[0], &[0, 1]),
+];
+
+/// Waits until no reassignment is pending, the open replicas are exactly the voters, and another
+/// write is acknowledged.
+async fn settle(stage: &ClientContext) {
+    let began = Instant::now();
+    loop {
+        let open = BTreeSet::from_iter(stage.of_replicas(|it| it.group().me()));
+        let voters = stage.of_replicas(|it| it.group().members().voters);
+        let is_idle = stage.cluster.brokers.iter().all(|broker| {
+            broker.running().is_some_and(|running| {
+                let controller = &running.controller;
+                controller.read(|it| it.pending_reassignments().next().is_none())
+            })
+        });
+        if is_idle && voters.iter().all(|it| it.len() == 1 && it[0] == open) {
+            break;
+        }
+        assert!(
+            began.elapsed() < SETTLES_WITHIN,
+            "availability-gap: the replicas {open:?} are stuck with the voters {voters:?}"
+        );
+        pause().await;
+    }
+    let acked = || stage.history.lock().acked.len();
+    let before = acked();
+    until("a write is acknowledged", || acked() > before).await;
+}
+
+async fn kill(stage: &ClientContext, broker: usize) {
+    let broker = &stage.cluster.brokers[broker];
+    broker.strike(FaultAt::Kill(0));
+    until("the broker is down", || broker.running().is_none()).await;
+}
+
+async fn stall(stage: &ClientContext, seed: u64, mut turn: u64) {
+    let (from, to) = MOVES[usize::try_from(seed % 4).expect("small")];
+    // A sole target takes over as leader, and would soon acknowledge records that only it has.
+    let is_late = seed % 24 >= 12 && to.len() > 1;
+    let delay = Duration::from_millis(draw(&mut turn, 3 * ONE_WAY_MS));
+
+    settle(stage).await;
+    until("there is a leader", || stage.serving().is_some()).await;
+    let leader = stage.serving().expect("there is a leader");
+    let ids = |brokers: &[usize]| -> Vec<i32> {
+        let id = |nth: &usize| i32::try_from((leader + nth) % BROKERS + 1).expect("small");
+        brokers.iter().map(id).collect()
+    };
+    let victim = (leader + to[to.len() - 1]) % BROKERS;
+    let survivors = [(victim + 1) % BROKERS, (victim + 2) % BROKERS];
+    let is_joint = || {
+        let mut replicas = survivors.iter().filter_map(|it| stage.replica(*it));
+        replicas.any(|it| it.group().members().voters.len() == 2)
+    };
+    stage.reassign(0, Some(ids(from)), &mut turn).await;
+    settle(stage).await;
+
+    let fail = async {
+        until("the group is in joint consensus", is_joint).await;
+        if is_late {
+            sleep(delay).await;
+        }
+        kill(stage, victim).await;
+    };
+    tokio::join!(stage.reassign(0, Some(ids(to)), &mut turn), fail);
+    sleep(Duration::from_millis(200 + draw(&mut turn, 2_000))).await;
+    // After a late kill, the group may be stuck at the final membership entry instead.
+    assert!(is_late || is_joint(), "the kill missed joint consensus");
+
+    // Neither of the remedies that an operator may try must prevent the recovery.
+    match seed / 4 % 3 {
+        1 => stage.reassign(0, None, &mut turn).await,
+        2 => {
+            for broker in survivors {
+                kill(stage, broker).await;
+            }
+        }
+        _ => {}
+    }
+    stage.cluster.brokers[victim].wipe();
+    stage.cluster.open_gate();
+    settle(stage).await;
+
+    // The final comparison expects a replica on every broker.
+    stage.reassign(0, Some(ids(&[0, 1, 2])), &mut turn).await;
+    stage.cluster.open_gate();
+}
+
+async fn stall_under_load(stage: ClientContext, seed: u64, mut turn: u64) -> Vec<String> {
+    stage.create_topic(&mut turn).await;
+    // The controller needs all its voters before a disk is lost.
+    whole(&stage).await;
+    let plan = Plan::new(seed, Vec::new());
+    tokio::join!(
+        Box::pin(drive(&stage, &plan)),
+        Box::pin(stall(&stage, seed, turn))
+    );
+    stage.history.lock().violations()
+}
+
+#[test]
+fn a_reassignment_recovers_without_data_loss_after_a_needed_voter_loses_its_disk() {
+    own_process!(seeded);
+    let step = |faults| Step::new(faults, Duration::ZERO, Duration::ZERO);
+    let steps = [
+        step(vec![(Duration::ZERO, Fault::SetLatency(ONE_WAY_MS))]),
+        // Starts the brokers that the script has killed.
+        step(Vec::new()).waits(),
+        // Ends the load.
+        step(Vec::new()).waits(),
+    ];
+    for seed in crate::seeds(4) {
+        let script = move |stage: ClientContext, turn: u64| stall_under_load(stage, seed, turn);
+        let violations = play(seed, drawn(seed), &steps, script);
+        assert!(violations.is_empty(), "seed {seed}: {violations:#?}");
+    }
+}
