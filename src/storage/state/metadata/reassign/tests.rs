@@ -1,4 +1,4 @@
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_base::ids::{Incarnation, LogId, RaftIndex, Term, TopicId};
 
@@ -351,4 +351,77 @@ fn a_replica_rebuild_is_not_listed_as_a_reassignment() {
     assert_eq!(cluster.shown(), Some((vec![1, 2, 4, 3], vec![4], vec![3])));
     cluster.reassign(None);
     assert_eq!(cluster.wanted(), [1, 2, 3]);
+}
+
+/// Starts a reassignment, and returns the voter sets of its joint consensus.
+fn joint(from: &[i32], to: &[i32]) -> (Cluster, [BTreeSet<ReplicaId>; 2]) {
+    let mut cluster = Cluster::with(from);
+    let old = BTreeSet::from_iter(cluster.replicas());
+    cluster.reassign(Some(to));
+    let new = BTreeSet::from_iter(cluster.replicas());
+    (cluster, [old, new])
+}
+
+/// Returns whether the survivors have all records, or `None` if the reassignment is not stalled.
+fn has_all(cluster: &Cluster, voters: &[BTreeSet<ReplicaId>]) -> Option<bool> {
+    let state = &cluster.state;
+    let left = state.remaining_in_stalled_reassignment(PARTITION, voters)?;
+    Some(left.has_all)
+}
+
+fn recovery(cluster: &Cluster, from: ReplicaId, voters: &[BTreeSet<ReplicaId>]) -> Vec<Record> {
+    let stalled = BTreeMap::from([(PARTITION, voters)]);
+    cluster
+        .state
+        .decide_recovery(&[(PARTITION, from)], &stalled)
+}
+
+#[test]
+fn a_reassignment_is_stalled_only_if_a_voter_set_has_lost_its_quorum() {
+    let after_loss = |from: &[i32], to: &[i32], broker: i32| {
+        let (mut cluster, voters) = joint(from, to);
+        assert_eq!(has_all(&cluster, &voters), None);
+        assert_eq!(recovery(&cluster, cluster.replicas()[0], &voters), []);
+        cluster.join(broker, 9);
+        has_all(&cluster, &voters)
+    };
+    assert_eq!(after_loss(&[1, 2, 3], &[1, 2], 3), None);
+    assert_eq!(after_loss(&[1, 2, 3], &[1, 2, 4], 4), None);
+    assert_eq!(after_loss(&[1, 2, 3], &[1, 2], 2), Some(true));
+    assert_eq!(after_loss(&[1, 2], &[1, 3], 3), Some(true));
+    assert_eq!(after_loss(&[1], &[1, 2], 2), Some(true));
+    assert_eq!(after_loss(&[1, 2, 3], &[2], 2), Some(false));
+}
+
+#[test]
+fn a_stalled_reassignment_is_recovered_from_a_survivor_and_only_once() {
+    let (mut cluster, voters) = joint(&[1, 2, 3], &[1, 2]);
+    let (survivor, lost) = (cluster.replicas()[0], cluster.replicas()[1]);
+    cluster.join(2, 9);
+    assert_eq!(recovery(&cluster, lost, &voters), []);
+    assert_eq!(
+        cluster
+            .state
+            .decide_force_recovery(&[(PARTITION, survivor)]),
+        [],
+        "the metadata alone shows a quorum"
+    );
+
+    let records = recovery(&cluster, survivor, &voters);
+    assert_eq!(records.len(), 1);
+    cluster.apply(&records);
+    assert!(cluster.state.pending_reassignment(PARTITION).is_some());
+    for replica in cluster.replicas() {
+        assert_eq!(recovery(&cluster, replica, &voters), []);
+    }
+}
+
+#[test]
+fn a_voter_that_is_newer_than_the_metadata_does_not_count_as_lost() {
+    let (stale, [old, _]) = joint(&[1], &[1, 2]);
+    let (mut current, _) = joint(&[1], &[1, 2]);
+    current.reassign(Some(&[1, 3]));
+    let voters = [old, BTreeSet::from_iter(current.replicas())];
+    assert_eq!(has_all(&stale, &voters), None);
+    assert_eq!(recovery(&stale, stale.replicas()[0], &voters), []);
 }
