@@ -173,6 +173,13 @@ fn by_name(described: &Described, named: &[String]) -> BrokerConfigs {
                 values.entry(unset).or_default().push(*broker);
             }
         }
+        // A release without streams groups has none of the hidden configs.
+        if !entries
+            .iter()
+            .any(|it| it.name.starts_with("group.streams."))
+        {
+            continue;
+        }
         for definition in broker_config::definitions() {
             let name = definition.name;
             if group_config::is_hidden_by_default(name)
@@ -326,4 +333,21 @@ async fn alter(changes: &[Change], consent: Consent, target: &Target) -> Result<
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hidden_default_is_shown_only_for_brokers_that_have_the_config() {
+        let entry = DescribeConfigsResourceResult {
+            name: "group.streams.session.timeout.ms".into(),
+            ..Default::default()
+        };
+        let described = Described::from([(1, Vec::new()), (2, vec![entry])]);
+        let name = "group.streams.num.warmup.replicas";
+        let configs = by_name(&described, &[name.to_owned()]);
+        assert_eq!(configs[name].brokers_with(Source::Default), Some(vec![2]));
+    }
 }
