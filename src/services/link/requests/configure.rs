@@ -137,7 +137,7 @@ async fn survey(environment: &Environment, link: &Link) -> Result<(Outcome, bool
     let new = topics::discover(environment, link, &mut client, &source).await?;
     refuse_any(new.problems)?;
     // These are only warnings, because the link keeps trying, and the cause may be temporary.
-    let (names, problems) = topics::preview(environment, &new.topics);
+    let (names, problems) = topics::preview(environment, link, &new.topics);
     let mut outcome = Outcome {
         topics: names,
         warnings: abridged(problems),

@@ -56,14 +56,7 @@ pub(crate) async fn discover<'a>(
         {
             continue;
         }
-        let is_ours = |it: &ClusterMetadata| {
-            Some(
-                it.links()
-                    .mirror(it.topic(name)?.id)
-                    .is_some_and(|it| it.link == link.name),
-            )
-        };
-        let is_ours = environment.read(is_ours);
+        let is_ours = environment.read(|it| is_mirror_of(it, link, name));
         candidates.extend((is_ours != Some(true)).then_some((name, is_ours.is_some())));
     }
     let links = if candidates.is_empty() {
@@ -105,13 +98,24 @@ pub(crate) async fn discover<'a>(
     Ok(new)
 }
 
+/// Returns whether a topic is a mirror of `link`, or `None` if it does not exist.
+fn is_mirror_of(metadata: &ClusterMetadata, link: &Link, name: &str) -> Option<bool> {
+    let mirror = metadata.links().mirror(metadata.topic(name)?.id);
+    Some(mirror.is_some_and(|it| it.link == link.name))
+}
+
 /// Returns the names of the mirrors that could be created now, and why the others could not.
 pub(crate) fn preview(
     environment: &Environment,
+    link: &Link,
     new: &[(&str, &MetadataResponseTopic, Values)],
 ) -> (Vec<String>, Vec<String>) {
     let (mut names, mut problems) = (Vec::new(), Vec::new());
-    let mut check = |topics: Vec<(NewTopic, Option<Mirror>)>| {
+    let mut check = |mut topics: Vec<(NewTopic, Option<Mirror>)>| {
+        // The running link may have created some of the mirrors since they were discovered.
+        environment.read(|metadata| {
+            topics.retain(|it| is_mirror_of(metadata, link, &it.0.name) != Some(true));
+        });
         let decide = creation(environment, topics, false);
         let (records, refused) = environment.read(decide);
         problems.extend(refused);
