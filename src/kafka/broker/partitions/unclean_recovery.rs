@@ -353,6 +353,10 @@ impl Partitions {
         }
         match best_survivor(&ends) {
             Some(best) if best == self.node.me() => Ok(ends[&best].last),
+            // A follower would defer to this leader. The controller accepts only one recovery.
+            Some(best) if loss.stalled.is_some() && ends[&best].last == ends[&me.broker].last => {
+                Ok(ends[&best].last)
+            }
             Some(better) => Err(format!(
                 "the partition will be recovered from the log of broker {better}"
             )),
@@ -453,7 +457,7 @@ fn best_survivor(ends: &BTreeMap<BrokerId, End>) -> Option<BrokerId> {
     let whole = ends.iter().filter(|(_, end)| end.holds);
     let order = |end: &End| end.last.map(|last| (last.term, last.index));
     whole
-        .max_by_key(|(broker, end)| (order(end), end.serves, std::cmp::Reverse(**broker)))
+        .max_by_key(|(broker, end)| (order(end), std::cmp::Reverse(**broker)))
         .map(|(broker, _)| *broker)
 }
 
