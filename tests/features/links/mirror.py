@@ -226,7 +226,7 @@ def check_forgotten_producer(clusters: Clusters) -> None:
     ends = clusters.target.offsets("payments")
     expect("a super user's write", write_one(clusters.source, "payments", "admin"), ends[0])
     clusters.until("late offsets", late_offsets, {"payments": 1})
-    assert "written at the source after the promotion" in clusters.sh("ottla link describe old", 1)
+    assert "1 offset at the source after the promotion" in clusters.sh("ottla link describe old", 1)
     broker = clusters.ottla.brokers[1]
     clusters.until("the metric", lambda: broker.metric("ottla_link_source_writes_after_promotion"), 1)
     expect("differences", {it for it in clusters.verify(1).items() if it[1] != "equal"}, {("payments", "different")})
