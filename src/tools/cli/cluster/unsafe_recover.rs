@@ -1,12 +1,14 @@
 //! `ottla cluster unsafe-recover`: forces a cluster that has lost its majority to continue with the
 //! surviving brokers.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use ottla_admin_client::cluster_status::{BROKER_RESOURCE, fetch_health};
+use ottla_admin_client::cluster_status::{
+    BROKER_RESOURCE, fetch_health, list_reassignments, partitions,
+};
 use ottla_admin_client::configs::SET;
 use ottla_admin_client::consent::Consent;
-use ottla_admin_client::health::Partition;
 use ottla_admin_client::impact::counted;
 use ottla_base::ids::BrokerId;
 use ottla_broker::unsafe_recover::{NamedPartition, RecoveryPlan, unsafe_recover};
@@ -22,6 +24,13 @@ use ottla_state::metadata::configs::DECLARE_LOST;
 use serde_json::json;
 
 use crate::data_dir;
+
+const RECOVERED: &str = "recovered from the longest surviving log";
+const INCOMPLETE: &str = "INCOMPLETE: only unfinished copies survive, which may be empty";
+const AT_RISK: &str = "may lose records if it had already switched to its new replicas";
+
+/// The outcomes that replace [`RECOVERED`] for partitions that are being reassigned.
+type Warnings = BTreeMap<NamedPartition, &'static str>;
 
 /// Recover from the permanent loss of a majority of brokers (loses data).
 ///
@@ -106,43 +115,50 @@ async fn recover_running(args: &Args) -> Result<(), Failure> {
     let mut client = consent.connect(&args.connect).await?;
     declare_lost(&mut client, args, true).await?;
     let health = fetch_health(&mut client).await?;
+    // The health report omits the reassignments if its broker lags behind the controller.
+    let moving = list_reassignments(&mut client).await?;
+    let mut all = health.leaderless;
+    all.extend(health.under_replicated);
+    if !moving.is_empty() {
+        // A partition that has lost only new replicas counts as healthy.
+        all.extend(partitions(&mut client).await?);
+    }
     let effect = format!("discard the records that only brokers {:?} have", args.lost);
     consent.review_effects(&mut client, [effect]).await?;
     if args.apply {
         declare_lost(&mut client, args, false).await?;
     }
 
-    let left = |partition: &Partition| -> Vec<BrokerId> {
-        partition
-            .replicas
-            .iter()
-            .filter(|broker| !args.lost.contains(broker))
-            .copied()
-            .map(BrokerId)
-            .collect()
-    };
-    let all = health.leaderless.iter().chain(&health.under_replicated);
-    let doomed = all.map(|it| {
-        (
-            (it.topic.clone(), it.partition),
-            left(it),
-            it.replicas.len(),
-        )
-    });
-    let doomed = doomed.filter(|(_, left, replicas)| 2 * left.len() <= *replicas);
-    let (refounded, gone): (Vec<_>, Vec<_>) = doomed
-        .map(|(named, left, _)| (named, left))
-        .partition(|(_, left)| !left.is_empty());
-    let gone: Vec<_> = gone.into_iter().map(|(named, _)| named).collect();
+    let all: BTreeMap<_, _> = all
+        .into_iter()
+        .map(|it| ((it.topic, it.partition), it.replicas))
+        .collect();
+    let mut moving: BTreeMap<_, _> = moving
+        .into_iter()
+        .map(|it| ((it.topic, it.partition), (it.adding, it.removing)))
+        .collect();
+    let (mut refounded, mut gone, mut warnings) = (Vec::new(), Vec::new(), Warnings::new());
+    for (named, replicas) in all {
+        let (adding, removing) = moving.remove(&named).unwrap_or_default();
+        let left = without(&replicas, &args.lost);
+        if left.is_empty() {
+            gone.push(named);
+        } else if let Some(outcome) = outcome(&replicas, &adding, &removing, &args.lost) {
+            if outcome != RECOVERED {
+                warnings.insert(named.clone(), outcome);
+            }
+            refounded.push((named, left.into_iter().map(BrokerId).collect::<Vec<_>>()));
+        }
+    }
 
     if args.format == Format::Json {
-        let (refounded, gone) = partitions_as_json(&refounded, &gone);
+        let (refounded, gone) = partitions_as_json(&refounded, &gone, &warnings);
         return print_json(&with_deprecated_keys(
             json!({"applied": args.apply, "lost": args.lost, "recovered": refounded, "unrecoverable": gone}),
             &[("recovered", "refounded"), ("unrecoverable", "gone")],
         ));
     }
-    print_partition_outcomes(&refounded, &gone)?;
+    print_partition_outcomes(&refounded, &gone, &warnings)?;
     print_text(match args.apply {
         true => {
             "Done. The recovered partitions will be available in a few seconds. A broker that was \
@@ -155,6 +171,31 @@ async fn recover_running(args: &Args) -> Result<(), Failure> {
              declared lost must never run again with their old data.\n"
         }
     })
+}
+
+/// Returns the outcome for a partition that has a surviving replica, or `None` if both its old and
+/// its new replica set keep a majority. `replicas` is the union of the two sets.
+fn outcome(
+    replicas: &[i32],
+    adding: &[i32],
+    removing: &[i32],
+    lost: &[i32],
+) -> Option<&'static str> {
+    let lacks_majority = |set: &[i32]| 2 * without(set, lost).len() <= set.len();
+    let old = without(replicas, adding);
+    if without(&old, lost).is_empty() {
+        Some(INCOMPLETE)
+    } else if lacks_majority(&old) {
+        Some(RECOVERED)
+    } else {
+        // The metadata does not show how far the membership change got.
+        lacks_majority(&without(replicas, removing)).then_some(AT_RISK)
+    }
+}
+
+fn without(brokers: &[i32], others: &[i32]) -> Vec<i32> {
+    let brokers = brokers.iter().copied();
+    brokers.filter(|it| !others.contains(it)).collect()
 }
 
 async fn declare_lost(
@@ -241,7 +282,7 @@ fn print(plan: &RecoveryPlan, applied: bool, format: Format) -> Result<(), Failu
         ids(&plan.lost),
         ids(&plan.left)
     ))?;
-    print_partition_outcomes(&plan.recovered, &plan.gone)?;
+    print_partition_outcomes(&plan.recovered, &plan.gone, &Warnings::new())?;
     print_text(&format!(
         "Majority intact: {}. Recovered from surviving replicas (records that only the lost \
          brokers had are gone): {}. No surviving replica: {}.\n",
@@ -249,6 +290,11 @@ fn print(plan: &RecoveryPlan, applied: bool, format: Format) -> Result<(), Failu
         counted(plan.recovered.len(), "partition"),
         counted(plan.gone.len(), "partition")
     ))?;
+    if !plan.recovered.is_empty() {
+        print_text(
+            "A surviving replica that was still being added or rebuilt may be incomplete or empty.\n",
+        )?;
+    }
     let next = match applied {
         true => {
             "Done. Start this broker, then the other survivors. A broker that was declared lost is \
@@ -268,8 +314,9 @@ fn print(plan: &RecoveryPlan, applied: bool, format: Format) -> Result<(), Failu
 fn print_partition_outcomes(
     refounded: &[(NamedPartition, Vec<BrokerId>)],
     gone: &[NamedPartition],
+    warnings: &Warnings,
 ) -> Result<(), Failure> {
-    let rows = outcome_rows(refounded, gone);
+    let rows = outcome_rows(refounded, gone, warnings);
     if rows.is_empty() {
         return Ok(());
     }
@@ -280,10 +327,12 @@ fn print_partition_outcomes(
 fn outcome_rows(
     refounded: &[(NamedPartition, Vec<BrokerId>)],
     gone: &[NamedPartition],
+    warnings: &Warnings,
 ) -> Vec<[String; 4]> {
-    let recovered = refounded
-        .iter()
-        .map(|(named, left)| (named, "recovered from the longest surviving log", ids(left)));
+    let recovered = refounded.iter().map(|(named, left)| {
+        let what = warnings.get(named).copied().unwrap_or(RECOVERED);
+        (named, what, ids(left))
+    });
     let lost = gone
         .iter()
         .map(|named| (named, "LOST: no surviving replica", ids(&[])));
@@ -300,12 +349,17 @@ fn outcome_rows(
 fn partitions_as_json(
     refounded: &[(NamedPartition, Vec<BrokerId>)],
     gone: &[NamedPartition],
+    warnings: &Warnings,
 ) -> (Vec<serde_json::Value>, Vec<serde_json::Value>) {
     let refounded = refounded.iter().map(|((topic, partition), left)| {
-        with_deprecated_keys(
+        let mut entry = with_deprecated_keys(
             json!({"topic": topic, "partition": partition, "surviving_replicas": numbers(left)}),
             &[("surviving_replicas", "left_on")],
-        )
+        );
+        if let Some(warning) = warnings.get(&(topic.clone(), *partition)) {
+            entry["warning"] = json!(warning);
+        }
+        entry
     });
     let gone = gone
         .iter()
@@ -318,7 +372,7 @@ fn numbers(brokers: &[BrokerId]) -> Vec<i32> {
 }
 
 fn as_json(plan: &RecoveryPlan, applied: bool) -> serde_json::Value {
-    let (refounded, gone) = partitions_as_json(&plan.recovered, &plan.gone);
+    let (refounded, gone) = partitions_as_json(&plan.recovered, &plan.gone, &Warnings::new());
     with_deprecated_keys(
         json!({"applied": applied, "cluster_id": plan.cluster_id, "broker": plan.me.0,
            "last_term": plan.last.map(|last| last.term.0), "last_index": plan.last.map(|last| last.index.0),
@@ -338,9 +392,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn old_and_new_replicas_are_counted_separately() {
+        let lost = [4, 5];
+        assert_eq!(outcome(&[1, 2, 4], &[], &[], &lost), None);
+        assert_eq!(outcome(&[1, 4, 5], &[], &[], &lost), Some(RECOVERED));
+        assert_eq!(outcome(&[1, 2, 4], &[1, 2], &[4], &lost), Some(INCOMPLETE));
+        assert_eq!(outcome(&[1, 2, 4], &[2], &[4], &lost), Some(RECOVERED));
+        assert_eq!(outcome(&[1, 2, 3, 4], &[3], &[4], &lost), None);
+        assert_eq!(outcome(&[4, 1, 2], &[4], &[1, 2], &lost), Some(AT_RISK));
+    }
+
+    #[test]
     fn partitions_are_listed_in_numeric_order() {
         let named = |partition: i32| ("orders".to_owned(), partition);
-        let rows = outcome_rows(&[(named(10), vec![BrokerId(1)])], &[named(11), named(2)]);
+        let rows = outcome_rows(
+            &[(named(10), vec![BrokerId(1)])],
+            &[named(11), named(2)],
+            &Warnings::new(),
+        );
         let partitions: Vec<_> = rows.iter().map(|row| row[1].as_str()).collect();
         assert_eq!(partitions, ["2", "10", "11"]);
     }
