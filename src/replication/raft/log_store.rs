@@ -273,7 +273,11 @@ impl LogStore {
         // The earlier incarnation may also have been a learner, which can have more entries than
         // any other surviving replica.
         let was_there = membership.nodes().any(|(replica, ())| is_replaced(replica));
-        if voters.contains(&me) || !others || !was_there {
+        // A partial copy ends before the entry that added its learner.
+        let is_partial = membership
+            .nodes()
+            .all(|(it, ())| it.incarnation < me.incarnation);
+        if voters.contains(&me) || !others || !(was_there || is_partial) {
             return Ok(());
         }
 
