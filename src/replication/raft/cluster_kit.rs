@@ -200,7 +200,7 @@ impl Drop for RunningBroker {
 pub(super) struct Cluster {
     wires: Arc<Mutex<NetworkState>>,
     pub(super) nodes: BTreeMap<i32, Node>,
-    founders: BTreeSet<ReplicaId>,
+    pub(super) founders: BTreeSet<ReplicaId>,
     random: StdRng,
     flaws: Flaws,
     /// Whether brokers that boot from now on open their replica hibernating.

@@ -13,10 +13,11 @@ use ottla_protocol::batch::BATCH_BYTES_MAX;
 use ottla_state::partition::Command as PartitionCommand;
 
 use crate::cluster_kit::{Cluster, ID, batch_of, replica};
+use crate::entries::{entry, new_entry};
 use crate::group::ProposeError;
 use crate::transport::client::GroupNetwork;
 use crate::transport::{Peers, VoteKind, VotePolicy};
-use crate::types::{Command, RaftVote};
+use crate::types::{Command, RaftMembership, RaftVote};
 
 async fn produce(cluster: &Cluster, broker: i32, term: Term, records: std::ops::Range<i64>) {
     for offset in records {
@@ -327,6 +328,52 @@ async fn a_replication_wait_ends_on_enough_replicas_loss_of_leadership_or_shutdo
         (false, ()),
         "the wait should fail when the group stops"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_leader_campaigns_if_only_it_has_the_entry_that_removes_it() {
+    let mut cluster = Cluster::start(2, 1).await;
+    let term = cluster.elect(1).await;
+    cluster.group(1).add_learner(replica(2)).await.unwrap();
+    produce(&cluster, 1, term, 0..3).await;
+    all_have(&cluster, &[2], 3).await;
+
+    // Both logs get the joint membership, and only the leader's gets the final one.
+    let joint = [1, 2].map(|it| BTreeSet::from([replica(it)]));
+    for (broker, voters) in [(1, &joint[..]), (2, &joint[..]), (1, &joint[1..])] {
+        let log = cluster.group(broker).log();
+        let mut id = log.state().last.unwrap();
+        id.index = id.index.next();
+        let membership = RaftMembership::new_with_defaults(voters.to_vec(), [replica(1)]);
+        let entry = entry(id, openraft::EntryPayload::Membership(membership));
+        log.append(&[new_entry(entry, Offset(3)).unwrap()]).unwrap();
+    }
+    cluster.cut(1, 2);
+    for broker in [1, 2] {
+        cluster.kill(broker).await;
+        cluster.boot(broker).await;
+    }
+    cluster.heal();
+    let is_done = |it: &Cluster| it.group(2).members().voters == joint[1..];
+    cluster.until("the change completes", is_done).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partial_copy_that_lacks_its_own_addition_can_be_recovered() {
+    let mut cluster = Cluster::start(2, 1).await;
+    let term = cluster.elect(1).await;
+    produce(&cluster, 1, term, 0..3).await;
+    cluster.kill(1).await;
+    cluster.kill(2).await;
+
+    let copy = cluster.nodes[&1].disk.clone();
+    let survivor = cluster.nodes.get_mut(&2).unwrap();
+    (survivor.disk, survivor.me.incarnation.0) = (copy, 9);
+    cluster.founders = [survivor.me].into();
+    cluster.boot(2).await;
+    let term = cluster.elect(2).await;
+    produce(&cluster, 2, term, 3..6).await;
+    all_have(&cluster, &[2], 6).await;
 }
 
 /// Allows every vote.

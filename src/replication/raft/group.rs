@@ -196,6 +196,8 @@ pub struct Group {
     flusher: Arc<LogFlusher>,
     machine: Arc<dyn SharedMachine>,
     voters: Vec<BTreeSet<ReplicaId>>,
+    /// Whether `voters` exclude this replica, but their entry may be uncommitted.
+    may_be_voter: bool,
     order: Vec<BrokerId>,
     voted: Option<Term>,
     seed: u64,
@@ -339,6 +341,10 @@ impl Group {
             flaws,
         })?;
 
+        let committed = log.committed().max(applier.last_id());
+        let may_be_voter = !voters.iter().any(|it| it.contains(&config.me))
+            && store.membership_after(committed).await?.is_some();
+
         let tasks = config.node.peers().shard_of(id).task_group();
         let wakeups = CommitWakeups::new(Arc::clone(&tasks));
         let network = GroupNetwork::new(
@@ -381,6 +387,7 @@ impl Group {
             flusher,
             machine,
             voters,
+            may_be_voter,
             order,
             voted,
             seed,
@@ -409,6 +416,9 @@ impl Group {
     pub fn register(&self) {
         let node = &self.parts.node;
         node.open(self.id, self.member(), &self.voters, &self.order);
+        if self.may_be_voter {
+            node.allow_campaign(self.id);
+        }
         // The node assumes that a new replica is awake. The lock excludes a concurrent wakeup.
         if let Ok(parked) = self.parts.parked.try_lock()
             && parked.is_some()

@@ -1,5 +1,4 @@
-//! Tests reassignments that stall in joint consensus, because a voter that the new set needs loses
-//! its disk. Any 24 consecutive seeds cover every combination of move, remedy and timing.
+//! Tests reassignments whose brokers fail during the Raft membership change.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -58,7 +57,8 @@ async fn kill(stage: &ClientContext, broker: usize) {
     until("the broker is down", || broker.running().is_none()).await;
 }
 
-async fn stall(stage: &ClientContext, seed: u64, mut turn: u64) {
+/// Any 24 consecutive seeds cover every combination of move, remedy and timing.
+async fn lose_disk(stage: &ClientContext, seed: u64, mut turn: u64) {
     let (from, to) = MOVES[usize::try_from(seed % 4).expect("small")];
     // A sole target takes over as leader, and would soon acknowledge records that only it has.
     let is_late = seed % 24 >= 12 && to.len() > 1;
@@ -104,28 +104,67 @@ async fn stall(stage: &ClientContext, seed: u64, mut turn: u64) {
     }
     stage.cluster.brokers[victim].wipe();
     stage.cluster.open_gate();
-    settle(stage).await;
-
-    // The final comparison expects a replica on every broker.
-    stage.reassign(0, Some(ids(&[0, 1, 2])), &mut turn).await;
-    stage.cluster.open_gate();
 }
 
-async fn stall_under_load(stage: ClientContext, seed: u64, mut turn: u64) -> Vec<String> {
+/// Kills random brokers during a random move. They restart with their data.
+async fn restart(stage: &ClientContext, mut turn: u64) {
+    // Each number is a nonempty set of brokers.
+    let from = 1 + draw(&mut turn, 7);
+    let to = 1 + (from + draw(&mut turn, 6)) % 7;
+    let victims = 1 + draw(&mut turn, 7);
+    let ids = |set: u64| (1..=3).filter(|id| set & (1 << (id - 1)) != 0).collect();
+    let delay = Duration::from_millis(draw(&mut turn, 5 * ONE_WAY_MS));
+    stage.reassign(0, Some(ids(from)), &mut turn).await;
+    settle(stage).await;
+
+    let fail = async {
+        let is_joint = || {
+            stage
+                .of_replicas(|it| it.group().members().voters.len())
+                .contains(&2)
+        };
+        until("the group is in joint consensus", is_joint).await;
+        sleep(delay).await;
+        let victims = (0..BROKERS).filter(|it| victims & (1 << it) != 0);
+        futures::future::join_all(victims.map(|it| kill(stage, it))).await;
+        stage.cluster.open_gate();
+    };
+    tokio::join!(stage.reassign(0, Some(ids(to)), &mut turn), fail);
+}
+
+async fn under_load(stage: ClientContext, seed: u64, wipes: bool, mut turn: u64) -> Vec<String> {
     stage.create_topic(&mut turn).await;
     // The controller needs all its voters before a disk is lost.
     whole(&stage).await;
     let plan = Plan::new(seed, Vec::new());
-    tokio::join!(
-        Box::pin(drive(&stage, &plan)),
-        Box::pin(stall(&stage, seed, turn))
-    );
+    let script = async {
+        if wipes {
+            lose_disk(&stage, seed, turn).await;
+        } else {
+            restart(&stage, turn).await;
+        }
+        settle(&stage).await;
+        // The final comparison expects a replica on every broker.
+        stage.reassign(0, Some(vec![1, 2, 3]), &mut turn).await;
+        stage.cluster.open_gate();
+    };
+    tokio::join!(Box::pin(drive(&stage, &plan)), Box::pin(script));
     stage.history.lock().violations()
 }
 
 #[test]
 fn a_reassignment_recovers_without_data_loss_after_a_needed_voter_loses_its_disk() {
     own_process!(seeded);
+    run(true);
+}
+
+#[test]
+fn a_reassignment_completes_after_restarts_during_the_membership_change() {
+    own_process!(seeded);
+    run(false);
+}
+
+fn run(wipes: bool) {
     let step = |faults| Step::new(faults, Duration::ZERO, Duration::ZERO);
     let steps = [
         step(vec![(Duration::ZERO, Fault::SetLatency(ONE_WAY_MS))]),
@@ -135,7 +174,7 @@ fn a_reassignment_recovers_without_data_loss_after_a_needed_voter_loses_its_disk
         step(Vec::new()).waits(),
     ];
     for seed in crate::seeds(4) {
-        let script = move |stage: ClientContext, turn: u64| stall_under_load(stage, seed, turn);
+        let script = move |stage: ClientContext, turn: u64| under_load(stage, seed, wipes, turn);
         let violations = play(seed, drawn(seed), &steps, script);
         assert!(violations.is_empty(), "seed {seed}: {violations:#?}");
     }

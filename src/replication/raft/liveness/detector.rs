@@ -315,9 +315,11 @@ impl Liveness {
 
     /// Sets a group's voters.
     pub fn set_voters(&mut self, group: PartitionId, voters: Vec<BTreeSet<BrokerId>>) {
+        let me = self.me;
         self.change_group(group, |slot| {
             if let Some(state) = slot {
                 state.voters = voters;
+                state.may_be_voter &= !state.has_voter(me);
             }
         });
         self.hasten_heartbeats(group);

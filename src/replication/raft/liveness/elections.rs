@@ -92,6 +92,15 @@ impl Liveness {
         }
     }
 
+    /// Lets a replica campaign whose removal may be uncommitted. Otherwise its longer log could block
+    /// every other candidate. The Raft core ignores a mere learner's campaign.
+    pub(crate) fn allow_campaign(&mut self, group: PartitionId) {
+        if let Some(state) = self.groups.get_mut(&group) {
+            state.may_be_voter = true;
+            self.check_leader(group);
+        }
+    }
+
     /// Marks a group as one of `count` newly created groups, so that its preferred leader has time
     /// to be elected.
     pub fn set_new(&mut self, group: PartitionId, count: usize) {
@@ -112,7 +121,7 @@ impl Liveness {
         let is_voter = self
             .groups
             .get(&group)
-            .is_some_and(|it| it.has_voter(self.me));
+            .is_some_and(|it| it.has_voter(self.me) || it.may_be_voter);
         if !is_voter || self.has_leader(group) {
             return self.elections.remove(group);
         }

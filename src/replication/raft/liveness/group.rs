@@ -19,6 +19,8 @@ pub(super) struct Vote {
 pub(super) struct Group {
     /// The brokers of the voters. There are two sets during joint consensus.
     pub(super) voters: Vec<BTreeSet<BrokerId>>,
+    /// Whether the entry that removed the replica from `voters` may be uncommitted.
+    pub(super) may_be_voter: bool,
     /// The assigned brokers in order of leader preference.
     pub(super) order: Vec<BrokerId>,
     pub(super) in_use_until: Duration,

@@ -473,6 +473,11 @@ impl Node {
         self.liveness().set_new(group, count);
     }
 
+    /// See [`Liveness::allow_campaign`].
+    pub(crate) fn allow_campaign(&self, group: PartitionId) {
+        self.liveness().allow_campaign(group);
+    }
+
     /// Sets a group's voters.
     pub fn set_voters(&self, group: PartitionId, voters: &[BTreeSet<ReplicaId>]) {
         self.note_voters(group, voters);
