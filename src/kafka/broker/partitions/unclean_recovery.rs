@@ -86,7 +86,7 @@ impl QuorumLoss {
     /// Returns `false` if another disk was lost since, so that `reason` may no longer hold.
     fn is_current(&self, controller: &ClusterMetadata, id: PartitionId) -> bool {
         let replicas = controller.group_replicas(id);
-        self.reason == RecoveryReason::GivenUp
+        (self.reason == RecoveryReason::GivenUp && self.stalled.is_none())
             || self.survivors.iter().all(|it| replicas.contains(it))
     }
 }
@@ -201,19 +201,32 @@ impl Partitions {
         })
     }
 
-    /// Recovers all partitions that are ready. Returns whether any must be checked again.
-    async fn recover_all(&self, looks: &mut BTreeMap<PartitionId, RecoveryWait>) -> bool {
-        let moving: Vec<PartitionId> = self.controller.read(|controller| {
+    /// Returns the local partitions whose membership may be changing, and whether to look again
+    /// even without a metadata change.
+    fn possibly_changing(&self) -> (Vec<PartitionId>, bool) {
+        let (mut ids, has_lost_broker): (Vec<_>, _) = self.controller.read(|controller| {
             let is_local = |id: &PartitionId| {
                 let replicas = controller.group_replicas(*id);
                 replicas.iter().any(|it| it.broker == self.node.me())
             };
             let all = controller.pending_reassignments().map(|(id, _)| id);
-            all.filter(is_local).collect()
+            let has_lost_broker = controller.brokers().any(|(id, _)| controller.is_lost(id));
+            (all.filter(is_local).collect(), has_lost_broker)
         });
+        if has_lost_broker {
+            // The metadata omits a canceled reduction, but its leader cannot hibernate.
+            ids.extend(self.replicas.awake().iter().map(|it| it.id()));
+        }
+        let polls = has_lost_broker || !ids.is_empty();
+        (ids, polls)
+    }
+
+    /// Recovers all partitions that are ready. Returns whether any must be checked again.
+    async fn recover_all(&self, looks: &mut BTreeMap<PartitionId, RecoveryWait>) -> bool {
+        let (moving, polls) = self.possibly_changing();
         let due = self.needing_recovery(&moving);
         let mut known = std::mem::take(looks);
-        let has_left = !due.is_empty() || !moving.is_empty();
+        let has_left = !due.is_empty() || polls;
         let due: Vec<_> = due
             .into_iter()
             .map(|(id, loss)| (id, loss, known.remove(&id).unwrap_or_default()))

@@ -82,11 +82,14 @@ impl ClusterMetadata {
         let is_recovered =
             matches!(self.initial_replicas(partition)?, [only] if only.incarnation > newest);
         let is_metadata_stale = newest >= self.next_incarnation;
-        if is_recovered || is_metadata_stale || !self.moving.contains_key(&partition) {
+        let mut replicas = self.group_replicas(partition);
+        // Canceling a reduction leaves no pending reassignment, even in joint consensus.
+        let may_be_changing = self.moving.contains_key(&partition)
+            || replicas.iter().any(|it| self.is_lost(it.broker));
+        if is_recovered || is_metadata_stale || !may_be_changing {
             return None;
         }
 
-        let mut replicas = self.group_replicas(partition);
         replicas.retain(|it| !self.is_lost(it.broker));
         let compare_with_half = |set: &BTreeSet<ReplicaId>| {
             (2 * replicas.iter().filter(|it| set.contains(it)).count()).cmp(&set.len())

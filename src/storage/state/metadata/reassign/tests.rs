@@ -425,3 +425,13 @@ fn a_voter_that_is_newer_than_the_metadata_does_not_count_as_lost() {
     assert_eq!(has_all(&stale, &voters), None);
     assert_eq!(recovery(&stale, stale.replicas()[0], &voters), []);
 }
+
+#[test]
+fn a_canceled_reduction_is_stalled_once_its_target_is_declared_lost() {
+    let (mut cluster, voters) = joint(&[1, 2, 3], &[1, 2]);
+    cluster.reassign(None);
+    assert_eq!(has_all(&cluster, &voters), None);
+    let broker = BrokerId(2);
+    cluster.apply(&[Record::BrokerLost { broker }]);
+    assert_eq!(has_all(&cluster, &voters), Some(true));
+}
