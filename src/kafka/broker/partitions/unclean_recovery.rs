@@ -41,7 +41,7 @@ use super::state::Partitions;
 use crate::retry::LoggedReason;
 use crate::tasks::stopped;
 
-/// The polling interval while a local partition is waiting for recovery or being reassigned.
+/// The polling interval during a recovery or a reassignment, or while a broker is declared lost.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The maximum number of partitions checked concurrently.
@@ -411,7 +411,7 @@ fn stall_reason(
     let has_half = |set: &BTreeSet<ReplicaId>| {
         2 * left.replicas.iter().filter(|it| set.contains(it)).count() >= set.len()
     };
-    // Declaring a minority lost is no consent to losing records.
+    // Declaring only a minority lost does not authorize data loss.
     let is_given_up = |set: &BTreeSet<ReplicaId>| {
         2 * set.iter().filter(|it| is_declared_lost(it.broker)).count() >= set.len()
     };
