@@ -14,6 +14,9 @@ use super::proto::{self, entry::Payload};
 const LENGTH_BYTES: usize = 4;
 /// A batch of at least this size is written from its own buffer instead of being copied.
 const COPIED_BYTES_MAX: usize = 16 << 10;
+/// A larger write buffer is freed after use. Otherwise, each connection would keep the memory of its
+/// largest catch-up.
+const KEPT_BYTES_MAX: usize = 256 << 10;
 /// The size of a new read buffer, and the free space below which it is replaced.
 const READ_BYTES: usize = 64 << 10;
 const READ_BYTES_MIN: usize = 4 << 10;
@@ -88,8 +91,12 @@ impl FrameEncoder {
     /// Moves the encoded bytes to the end of `output`.
     pub(super) fn take_into(&mut self, output: &mut VecDeque<Bytes>) {
         output.extend(self.chunks.drain(..));
+        let is_oversized = self.tail.capacity() > KEPT_BYTES_MAX;
         if !self.tail.is_empty() {
             output.push_back(self.tail.split().freeze());
+        }
+        if is_oversized {
+            self.tail = BytesMut::new();
         }
         self.bytes = 0;
     }
@@ -213,6 +220,17 @@ mod tests {
         }
         let end = reader.next().await.unwrap_err();
         assert_eq!(end.kind(), io::ErrorKind::UnexpectedEof);
+    }
+
+    #[test]
+    fn the_encoder_keeps_its_buffer_only_while_it_is_small() {
+        let mut encoder = FrameEncoder::default();
+        for (batches, is_kept) in [(10, true), (1_000, false), (10, true)] {
+            let mut chunks = VecDeque::new();
+            encoder.put_request(request(&vec![1_000; batches]));
+            encoder.take_into(&mut chunks);
+            assert_eq!(chunks[0].is_unique(), !is_kept, "{batches} batches");
+        }
     }
 
     #[tokio::test]
