@@ -3,10 +3,13 @@
 use std::process::Command;
 use std::time::Duration;
 
+use ottla_admin_client::cluster_status::list_reassignments;
 use ottla_client::{Client, Credentials, OffsetSpec};
+use ottla_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::dev::Dev;
+use crate::support::process::Process;
 
 /// Runs a command that must succeed, and returns its output.
 fn run(dev: &Dev, command: &str) -> String {
@@ -202,6 +205,20 @@ fn an_offset_lookup_follows_a_moved_leader(dev: &Dev) {
     };
     let ends = tokio::runtime::Runtime::new().unwrap().block_on(look_up);
     assert_eq!(ends.unwrap()[&0].offset, 1);
+}
+
+/// `can-stop` and `unsafe-recover` would otherwise overlook the new replica sets.
+#[test]
+fn a_refused_list_of_reassignments_is_not_an_empty_one() {
+    let broker = Process::start(&[("SECURITY_SUPER_USERS", "User:root")]);
+    let list = async {
+        let (bootstrap, timeout) = ([broker.address().to_string()], Duration::from_secs(30));
+        let mut client = Client::connect(&bootstrap, Credentials::default(), timeout).await?;
+        list_reassignments(&mut client).await
+    };
+    let listed = tokio::runtime::Runtime::new().unwrap().block_on(list);
+    let code = listed.err().and_then(|it| it.code());
+    assert_eq!(code, Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED));
 }
 
 #[test]

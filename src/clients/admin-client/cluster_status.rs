@@ -159,7 +159,11 @@ pub async fn fetch_health(client: &mut Client) -> Result<Health, ClientError> {
             Err(error) => return Err(error),
         }
     } else {
-        (false, list_reassignments(client).await?)
+        match list_reassignments(client).await {
+            // The rest of the report needs neither a controller nor this permission.
+            Err(error) if error.code().is_some() => (false, Vec::new()),
+            listed => (false, listed?),
+        }
     };
     let moves = ReassignmentState {
         under_way,
@@ -251,6 +255,8 @@ pub async fn list_reassignments(client: &mut Client) -> Result<Vec<Reassignment>
         Err(ClientError::Version { .. }) => return Ok(Vec::new()),
         response => response?,
     };
+    let message = response.error_message.as_deref();
+    ClientError::check("listing reassignments", response.error_code, message)?;
     Ok(of_reassignments(response))
 }
 
