@@ -24,6 +24,8 @@ from .history import (
 Violations = Iterator[tuple[str, object]]
 GROWTH = 1.15
 SLACK = {"memory_mb": 15, "descriptors": 15, "disk_mb": 15}
+PER_REPLICA = {"memory_mb": 1.5, "descriptors": 3, "disk_mb": 4}
+"""What a broker may use for each busy replica that the balancer has added to it."""
 USAGE_SAMPLES_MIN = 18
 """Shorter runs end before local retention and the caches have reached their sizes."""
 
@@ -143,8 +145,10 @@ def check_usage(history: History) -> Violations:
     for name, samples in history.usage.items():
         for resource, slack in SLACK.items() if len(samples) >= USAGE_SAMPLES_MIN else ():
             first, second, last = thirds(samples, resource)
+            before, _, after = thirds(samples, "replicas")
+            limit = first * GROWTH + slack + PER_REPLICA[resource] * max(0, after - before)
             # Growth that has not slowed to half its pace.
-            if last > first * GROWTH + slack and last - second > (second - first) / 2:
+            if last > limit and last - second > (second - first) / 2:
                 yield "keeps-growing", f"{name}, {resource}: {first:.0f}, {second:.0f}, {last:.0f}"
 
 

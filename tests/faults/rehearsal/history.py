@@ -65,8 +65,11 @@ class Status(NamedTuple):
 class Usage(NamedTuple):
     at: float
     memory_mb: float
+    """Without the cache of tiered records, which fills whenever a broker starts to serve them."""
     descriptors: float
     disk_mb: float
+    replicas: float = 0
+    """Of the applications' topics."""
 
 
 @dataclass

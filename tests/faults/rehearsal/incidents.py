@@ -10,7 +10,7 @@ from harness.stores import Proxy
 
 from . import observer
 from .clients import Clients
-from .history import Incident
+from .history import PARTITIONS, Incident
 from .sites import SEEDS, Primary, Site, say, wait_for
 from .status_checks import is_named
 
@@ -51,7 +51,9 @@ class Incidents:
     def record_usage(self) -> None:
         usage = self.history.usage
         usage["mean of the brokers"].append(observer.usage(*self.primary.brokers.values()))
-        usage["longest-running broker"].append(observer.usage(self.primary.brokers[self.survivor]))
+        survivor = observer.usage(self.primary.brokers[self.survivor])
+        replicas = sum(self.survivor in it for it in self.primary.replicas(*PARTITIONS).values())
+        usage["longest-running broker"].append(survivor._replace(replicas=replicas))
         # The standby has no object store, and keeps every record on a shared disk.
         usage["standby"].append(observer.usage(self.standby.brokers[1])._replace(disk_mb=0))
 

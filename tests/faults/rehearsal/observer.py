@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
+from statistics import fmean
 
 from confluent_kafka import Consumer
 from faults.cluster.bank import in_background
@@ -19,7 +20,7 @@ from harness.measure import anonymous_mb
 
 from .clients import partitions, read_topic
 from .history import BILLING, ORDERS, PARTITIONS, PIPELINE, WORKERS, Contents, History, Record, Status, Usage
-from .sites import PATIENCE_SECONDS, Site
+from .sites import CACHE_BYTES, PATIENCE_SECONDS, Site
 
 STATUS_INTERVAL_SECONDS = 1.5
 ALARM = re.compile(r" ERROR |panicked|corrupt|another copy of this cluster")
@@ -46,11 +47,13 @@ def watching_status(site: Site, history: History) -> Iterator[None]:
 
 def usage(*brokers: Ottla) -> Usage:
     """The mean over these brokers."""
-    each = [
-        (anonymous_mb(it.pid), len(os.listdir(f"/proc/{it.pid}/fd")), shutil.disk_usage(it.data_dir).used / 1e6)
-        for it in brokers
-    ]
-    return Usage(time.time(), *(sum(values) / len(brokers) for values in zip(*each, strict=True)))
+
+    def measure(broker: Ottla) -> tuple[float, float, float]:
+        cache_mb = min(broker.metric("ottla_storage_cache_size_bytes"), CACHE_BYTES) / 1e6
+        descriptors = len(os.listdir(f"/proc/{broker.pid}/fd"))
+        return anonymous_mb(broker.pid) - cache_mb, descriptors, shutil.disk_usage(broker.data_dir).used / 1e6
+
+    return Usage(time.time(), *map(fmean, zip(*map(measure, brokers), strict=True)))
 
 
 def alarms(home: Path) -> list[str]:

@@ -19,6 +19,7 @@ from harness.table import eventually
 from .history import INTERNAL_TOPICS, PARTITIONS
 
 PATIENCE_SECONDS = 300.0
+CACHE_BYTES = 16 << 20
 RACKS = {1: "a", 2: "a", 3: "b", 4: "b", 5: "c", 6: "c"}
 SEEDS = (1, 3, 5)
 """These brokers are never removed, so the clients' bootstrap addresses stay valid."""
@@ -125,15 +126,19 @@ class Site(Cluster):
 class Primary(Site, Machines):
     image_mib = 1024
 
-    def rack_violations(self) -> list[str]:
-        """The partitions that have a majority in one rack, according to the clients' metadata."""
+    def replicas(self, *topics: str) -> dict[str, list[int]]:
+        """Each partition's brokers, according to the clients' metadata."""
         with Routes(self.bootstrap, login=self.user("admin")) as routes:
-            return [
-                f"{topic}-{partition}"
-                for topic in (*PARTITIONS, *INTERNAL_TOPICS)
+            return {
+                f"{topic}-{partition}": list(part.replicas)
+                for topic in topics
                 for partition, part in routes.view(topic).parts.items()
-                if len(set(map(self.rack, part.replicas))) < 3
-            ]
+            }
+
+    def rack_violations(self) -> list[str]:
+        """The partitions that have a majority in one rack."""
+        replicas = self.replicas(*PARTITIONS, *INTERNAL_TOPICS)
+        return [name for name, brokers in replicas.items() if len(set(map(self.rack, brokers))) < 3]
 
     def wait_balanced(self) -> None:
         def unbalanced() -> object:

@@ -24,7 +24,7 @@ from .history import (
     History,
     Incident,
 )
-from .sites import RACKS, SEEDS, Primary, Site, say, wait_for
+from .sites import CACHE_BYTES, RACKS, SEEDS, Primary, Site, say, wait_for
 
 # Short intervals and small segments fit months of rolls, uploads and compactions into an hour.
 INTERVALS = {"upload": 10, "backup": 5, "cleanup": 60}
@@ -43,7 +43,7 @@ class Story:
     def __init__(self, home: Path, stack: ExitStack, port: int, history: History, seed: int) -> None:
         self.home, self.history = home, history
         self.store = stack.enter_context(Proxy(stack.enter_context(SeaweedFS(home / "store"))))
-        storage = self.store.settings("shop") | {"storage_cache_bytes": str(16 << 20)}
+        storage = self.store.settings("shop") | {"storage_cache_bytes": str(CACHE_BYTES)}
         storage |= {f"storage_{task}_interval_seconds": str(seconds) for task, seconds in INTERVALS.items()}
         for name in ("primary", "links"):
             (home / name).mkdir()
