@@ -6,6 +6,7 @@
 mod activity;
 mod activity_interleavings;
 mod apis;
+mod bench;
 mod beside_kafka;
 mod closed_output;
 mod codec;

@@ -126,8 +126,11 @@ impl LatencyConsumer {
                 let before = cursors[at].next();
                 cursors[at].check(data, &mut 0, &mut 0)?;
                 for offset in before..cursors[at].next() {
+                    let latency = now
+                        .checked_duration_since(due(at, offset))
+                        .ok_or_else(|| other_producer(&reading.topic))?;
                     if meter.is_measuring() {
-                        record(&mut times, now.saturating_duration_since(due(at, offset)));
+                        record(&mut times, latency);
                     }
                 }
             }
@@ -146,5 +149,14 @@ impl LatencyConsumer {
                 .for_each(|late| record(&mut times, late));
         }
         Ok(times)
+    }
+}
+
+/// The error for a record that arrives before its scheduled send time.
+fn other_producer(topic: &str) -> Failure {
+    Failure::Data {
+        what: format!("topic {topic}"),
+        problem: "another client writes to it, so latencies would be wrong: choose another --topic"
+            .to_owned(),
     }
 }

@@ -6,6 +6,7 @@
 //! that second, not just one. One thread sends, and one thread per connection receives. All threads
 //! use blocking I/O, because the runtime's timers are too coarse for these latencies.
 
+use std::collections::BTreeSet;
 use std::io::{BufReader, ErrorKind, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,8 +17,8 @@ use bytes::Bytes;
 use hdrhistogram::Histogram;
 use ottla_cli_common::connect::{Connect, Failure};
 use ottla_cli_common::host::units::now_ms;
-use ottla_cli_common::value;
 use ottla_cli_common::value::acks;
+use ottla_cli_common::{notice, value};
 use ottla_client::{ClientError, Connection};
 use ottla_protocol::frame::{SIZE_BYTES, response_size};
 use ottla_protocol::messages::ProduceRequest;
@@ -107,7 +108,8 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
 
     let (lanes, arrivals) = runtime()?.block_on(open(args))?;
     let meter = Arc::new(Meter::default());
-    let schedule = Schedule::new(args.pace.rate, lanes.len());
+    let connections = lanes.len();
+    let schedule = Schedule::new(args.pace.rate, connections);
     let consumers = arrivals
         .into_iter()
         .map(|arrivals| arrivals.start(schedule, &meter));
@@ -123,7 +125,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
 
     let measured = watch(&meter, workers, &args.timing, &args.connect)?;
     let settings = json!({
-        "rate": args.pace.rate, "connections": args.pace.connections, "record_size": args.pace.record_size,
+        "rate": args.pace.rate, "connections": connections, "record_size": args.pace.record_size,
         "partitions": args.topic.partitions, "acks": args.acks, "end_to_end": args.end_to_end,
     });
     measured.print("latency", &settings, args.timing.format)
@@ -135,12 +137,24 @@ async fn open(args: &Args) -> Result<(Vec<ProducerConnection>, Vec<LatencyConsum
     let timeout = args.connect.timeout;
 
     let (mut lanes, mut arrivals) = (Vec::new(), Vec::new());
-    let shares = assign_partitions(
+    let mut shares = assign_partitions(
         &client,
         &topic,
         args.topic.partitions,
         args.pace.connections as usize,
     )?;
+    if args.end_to_end {
+        // An offset identifies a record's send time only if its partition has one producer.
+        let mut written = BTreeSet::new();
+        shares.retain(|share| share.partitions.iter().all(|it| written.insert(*it)));
+        let (used, requested) = (shares.len(), args.pace.connections as usize);
+        if used < requested {
+            notice!(
+                "ottla: using {used} of {requested} connections, because --end-to-end allows \
+                 only one per partition"
+            );
+        }
+    }
     for (at, share) in shares.into_iter().enumerate() {
         let connection = Connection::open(&share.broker, timeout).await?;
         let (stream, version) = connection.into_stream::<ProduceRequest>()?;
