@@ -145,10 +145,11 @@ def check_usage(history: History) -> Violations:
     for name, samples in history.usage.items():
         for resource, slack in SLACK.items() if len(samples) >= USAGE_SAMPLES_MIN else ():
             first, second, last = thirds(samples, resource)
-            before, _, after = thirds(samples, "replicas")
-            limit = first * GROWTH + slack + PER_REPLICA[resource] * max(0, after - before)
+            before, *later = thirds(samples, "replicas")
+            allowed = [PER_REPLICA[resource] * max(0, it - before) for it in later]
+            second, last = second - allowed[0], last - allowed[1]
             # Growth that has not slowed to half its pace.
-            if last > limit and last - second > (second - first) / 2:
+            if last > first * GROWTH + slack and last - second > (second - first) / 2:
                 yield "keeps-growing", f"{name}, {resource}: {first:.0f}, {second:.0f}, {last:.0f}"
 
 
