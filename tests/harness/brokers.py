@@ -152,13 +152,14 @@ class Ottla(Broker):
     def drain(self, output: IO[str], found: dict[str, str], seen: threading.Event) -> None:
         with open(self.log_file, "a") as log:
             for line in output:
+                # Written first, because callers read the log as soon as start() returns.
+                log.write(line)
+                log.flush()
                 matched = READY.match(line)
                 if matched:
                     pairs = (field.partition("=") for field in matched["fields"].split())
                     found.update((key, value) for key, _, value in pairs)
                     seen.set()
-                log.write(line)
-                log.flush()
         seen.set()
 
     def signalled(self, sig: signal.Signals) -> int:
