@@ -5,6 +5,7 @@ mod broker_configs;
 mod compaction;
 mod configs;
 mod consumer_groups;
+mod failed_sync;
 mod fetch;
 mod full_disk;
 mod group_commands;

@@ -15,7 +15,7 @@ use crate::error::BrokerError;
 use crate::identity::{self, DataDir, IdentityError};
 use crate::tasks::Tasks;
 
-const FILE: &str = "failure-timeout";
+const FILE: &str = identity::file_names::FAILURE_TIMEOUT;
 /// Longer than any promise of the previous process.
 const LOWERED_AFTER: Duration = Duration::from_secs(10);
 

@@ -11,6 +11,9 @@
 //! not rebooted, the next start sees the rename even if it never reached the device. After a
 //! reboot, the page cache is considered lost anyway.
 
+pub(crate) mod file_names;
+mod renewal;
+
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -247,7 +250,8 @@ pub struct InspectedDataDir {
     _lock: Box<dyn std::any::Any + Send + Sync>,
 }
 
-/// Locks a data directory and checks its identity, without modifying it.
+/// Locks a data directory and checks its identity. Modifies it only to undo the renames of a startup
+/// that was interrupted after a failed sync.
 ///
 /// # Errors
 /// Returns [`IdentityError::InUse`] if a broker is running on the directory. Also fails on a disk
@@ -270,11 +274,14 @@ pub fn inspect(disk: &Arc<dyn Disk>) -> Result<InspectedDataDir, IdentityError> 
         }
         Err(error) => return Err(error),
     }
-    let life_is_damaged = match read::<LastRun>(disk, RUN_RECORD) {
-        Ok(_) => false,
-        Err(IdentityError::Damaged { .. }) => true,
+    let (life, life_is_damaged) = match read::<LastRun>(disk, RUN_RECORD) {
+        Ok(life) => (life, false),
+        Err(IdentityError::Damaged { .. }) => (None, true),
         Err(error) => return Err(error),
     };
+    if may_have_failed(life.as_ref()) {
+        renewal::restore(disk.as_ref()).map_err(io_error(RENEW))?;
+    }
     Ok(InspectedDataDir {
         problems,
         life_is_damaged,
@@ -309,6 +316,11 @@ pub fn replace_run_record(disk: &Arc<dyn Disk>) -> Result<String, IdentityError>
     Ok(to)
 }
 
+/// Returns whether a sync may have failed in the last run. A first startup cannot record that.
+fn may_have_failed(life: Option<&LastRun>) -> bool {
+    life.is_none_or(|life| life.state == RunState::Failed)
+}
+
 fn lock(disk: &Arc<dyn Disk>) -> Result<Box<dyn std::any::Any + Send + Sync>, IdentityError> {
     disk.lock(LOCK).map_err(|source| match source.kind() {
         io::ErrorKind::WouldBlock => IdentityError::InUse,
@@ -321,7 +333,7 @@ fn lock(disk: &Arc<dyn Disk>) -> Result<Box<dyn std::any::Any + Send + Sync>, Id
 
 impl DataDir {
     /// Locks the directory and reads its identity. An empty directory is initialized with the
-    /// identity in `founding`.
+    /// identity in `founding`. After a failed sync, makes all directory entries durable.
     ///
     /// # Errors
     /// Fails if the directory is locked, corrupt, too new, or belongs to another broker or cluster.
@@ -333,7 +345,9 @@ impl DataDir {
         founding: InitialIdentity,
     ) -> Result<Self, IdentityError> {
         let lock = lock(&disk)?;
-        let (identity, last_life) = match read_identity(&disk)? {
+        let stored = read_identity(&disk)?;
+        let is_new = stored.is_none();
+        let (identity, last_life) = match stored {
             Some(identity) => (identity, read::<LastRun>(&disk, RUN_RECORD)?),
             None => (
                 create_identity(&disk, broker, cluster_name, founding)?,
@@ -356,6 +370,15 @@ impl DataDir {
         if identity.cluster_name != cluster_name {
             let (found, configured) = (identity.cluster_name, cluster_name.to_owned());
             return Err(IdentityError::OtherCluster { found, configured });
+        }
+
+        if !is_new && may_have_failed(last_life.as_ref()) {
+            // The failure must be durable first, so that the next start resumes the renewal.
+            if let Some(life) = &last_life {
+                write(&disk, RUN_RECORD, life)?;
+            }
+            change_format(&disk, |format| format)?;
+            renewal::renew(disk.as_ref()).map_err(io_error(RENEW))?;
         }
 
         let is_raising = AtomicBool::new(false);
@@ -448,15 +471,37 @@ impl DataDir {
             },
         )?;
         if state == RunState::Running {
-            let failed = toml(&LastRun {
-                state: RunState::Failed,
-                boot_id: boot_id.to_owned(),
-            });
-            write_synced_file(&self.disk, RUN_RECORD_NEW, failed.as_bytes())
-                .map_err(io_error(WRITE))?;
-            *failure = FailureRecord::Ready;
+            *failure = self.write_failure_record(boot_id)?;
         }
         Ok(())
+    }
+
+    /// After a crash, pre-writes the failure record, because recovery syncs directories before
+    /// [`Self::record`] is called.
+    pub(super) fn prepare_recovery(&self, boot_id: &str) -> Result<(), IdentityError> {
+        if self.last_life.as_ref().map(|life| life.state) == Some(RunState::Running) {
+            let ready = self.write_failure_record(boot_id)?;
+            *self.failure.lock() = ready;
+        }
+        Ok(())
+    }
+
+    fn write_failure_record(&self, boot_id: &str) -> Result<FailureRecord, IdentityError> {
+        let failed = toml(&LastRun {
+            state: RunState::Failed,
+            boot_id: boot_id.to_owned(),
+        });
+        write_synced_file(&self.disk, RUN_RECORD_NEW, failed.as_bytes())
+            .map_err(io_error(WRITE))?;
+        Ok(FailureRecord::Ready)
+    }
+
+    /// Records the failure if a step of startup or shutdown failed because of a sync. Blocks.
+    pub(super) fn record_if_sync_failed(&self) {
+        // After a failed sync, the disk rejects all others.
+        if self.disk.sync_dir("").is_err() {
+            drop(self.record_failure());
+        }
     }
 
     /// Records that a sync has failed in this run. This is best effort, because the device is
@@ -648,6 +693,7 @@ pub(super) fn read<T: for<'a> Deserialize<'a>>(
 }
 
 const WRITE: &str = "write the data directory's identity";
+const RENEW: &str = "rewrite the directory entries after a failed sync";
 
 fn toml<T: Serialize>(value: &T) -> String {
     toml::to_string(value).expect("a plain struct serializes to TOML")

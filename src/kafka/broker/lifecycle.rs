@@ -297,6 +297,7 @@ impl Broker {
         }
 
         audit::drain(&self.parts.security).await;
-        self.parts.close(&self.boot_id).await
+        let closed = self.parts.close(&self.boot_id).await;
+        closed.inspect_err(|_| self.parts.home.record_if_sync_failed())
     }
 }

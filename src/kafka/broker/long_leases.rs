@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use crate::error::BrokerError;
 use crate::identity::{self, IdentityError};
 
-const FILE: &str = "long-leases";
+const FILE: &str = identity::file_names::LONG_LEASES;
 const CONTENTS: &[u8] = b"This broker has granted long leases. Do not delete this file.\n";
 /// The node learns of new brokers shortly after the controller, so check again after this time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -36,7 +36,7 @@ pub fn create_durable(client: &mut Client, name: &str) -> TopicId {
 }
 
 /// Reads a topic batch by batch from its start, and returns its end offset.
-fn read_all(client: &mut Client, id: TopicId) -> i64 {
+pub fn read_all(client: &mut Client, id: TopicId) -> i64 {
     let mut next = 0;
     loop {
         let request = FetchRequest {
@@ -271,7 +271,7 @@ fn a_page_cache_replica_is_replaced_after_a_power_cut_and_a_repair_of_life_toml(
 }
 
 /// Reads the file that records how the broker's previous run ended.
-fn last_life(disk: &MemDisk) -> String {
+pub fn last_life(disk: &MemDisk) -> String {
     let mut bytes = [0; 200];
     let read = disk
         .open("life.toml", Open::ReadOnly)

@@ -31,7 +31,9 @@ pub(super) async fn open_data_dir(
     let (home, journal, page_cache_topics) =
         on_disk(&env.disk, Lane::Read, move || -> Result<_, BrokerError> {
             let home = DataDir::open(Arc::clone(&disk), broker, &name, founding)?;
-            let journal = open_journal(&disk, &home)?;
+            home.prepare_recovery(&boot_id)?;
+            let journal =
+                open_journal(&disk, &home).inspect_err(|_| home.record_if_sync_failed())?;
             if !home.lost_page_cache(&boot_id) {
                 home.record(RunState::Running, &boot_id)?;
             }
@@ -69,9 +71,10 @@ pub(super) async fn start_flusher(
         Arc::clone(metrics),
         disk_failure_hook(home, env),
     );
-    let (disk, flaws) = (Arc::clone(&env.disk), env.flaws);
+    let (disk, home, flaws) = (Arc::clone(&env.disk), Arc::clone(home), env.flaws);
     if let Some(wal) = on_disk(&env.disk, Lane::Read, move || {
         wal::open(&disk, tuning.wal_file_bytes, epoch, flaws)
+            .inspect_err(|_| home.record_if_sync_failed())
     })
     .await??
     {

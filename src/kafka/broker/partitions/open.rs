@@ -175,6 +175,7 @@ pub(crate) async fn controller(
         )
     })
     .await?
+    .inspect_err(|_| home.record_if_sync_failed())
     .map_err(|error| BrokerError::Controller(error.to_string()))?;
     if opened.recovered.forgotten {
         let reason =

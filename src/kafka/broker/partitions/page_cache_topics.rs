@@ -15,7 +15,7 @@ use super::assignment::AssignedPartition;
 use crate::identity;
 use crate::identity::IdentityError;
 
-const FILE: &str = "page-cache-topics";
+const FILE: &str = identity::file_names::PAGE_CACHE_TOPICS;
 
 /// The `page-cache-topics` file in the data directory, with an in-memory copy of its contents.
 pub(crate) struct PageCacheTopics {

@@ -91,10 +91,10 @@ fn id_of(dir: &Path) -> io::Result<(u64, u64)> {
 fn create_durably(dir: &Path) -> io::Result<()> {
     let missing: Vec<&Path> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
     fs::create_dir_all(dir)?;
-    for parent in missing.into_iter().rev().filter_map(Path::parent) {
-        File::open(parent)?.sync_all()?;
-    }
-    Ok(())
+    let mut parents = missing.iter().rev().filter_map(|dir| dir.parent());
+    let synced = parents.try_for_each(|parent| File::open(parent)?.sync_all());
+    // The next start would assume that an existing directory is durable.
+    synced.inspect_err(|_| drop(missing.iter().try_for_each(fs::remove_dir)))
 }
 
 impl Disk for MmapDisk {
