@@ -164,6 +164,9 @@ impl Broker {
             let removal = crate::removal::watch(membership, me, expel.clone());
             partitions.tasks.spawn(removal);
         }
+        // No replica is open yet, so none can have a config that is older than this version.
+        let version = partitions.controller.read(|it| it.version());
+        partitions.controller.set_reconciled(version);
         let mut reconciled = ReconcilerState::new(expel);
         reconcile(partitions, &mut reconciled).await;
         parts.start_tasks(&config, tuning, reconciled, &stopping);

@@ -403,7 +403,7 @@ impl MembershipHandler for ClusterHandler {
             OptionFuture::from(
                 self.membership()
                     .as_ref()
-                    .map(|it| it.controller.wait_applied(index)),
+                    .map(|it| it.controller.wait_in_effect(index)),
             )
             .await
             .unwrap_or(true)

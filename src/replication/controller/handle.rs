@@ -513,6 +513,7 @@ impl ControllerHandle {
     }
 
     /// Waits until every reachable broker has applied the controller log as far as this broker has.
+    /// See [`Self::wait_in_effect`].
     ///
     /// # Errors
     /// Returns the id of a reachable broker that did not catch up in time.
@@ -659,9 +660,24 @@ impl ControllerHandle {
     /// Waits until this broker's replicas reflect the metadata at `version`. The wait is bounded,
     /// because the broker may be busy opening other partitions.
     pub async fn wait_reconciled(&self, version: RaftIndex) {
+        drop(tokio::time::timeout(RECONCILE_TIMEOUT, self.confirm_reconciled(version)).await);
+    }
+
+    /// Like [`Self::wait_reconciled`], but waits longer, and returns `false` on timeout. A broker
+    /// that has not begun to open its replicas has nothing to wait for.
+    pub async fn confirm_reconciled(&self, version: RaftIndex) -> bool {
         let mut reconciled = self.reconciled.subscribe();
-        let wait = reconciled.wait_for(|it| *it >= Some(version));
-        drop(tokio::time::timeout(RECONCILE_TIMEOUT, wait).await);
+        let wait = reconciled.wait_for(|it| it.is_none_or(|it| it >= version));
+        tokio::time::timeout(COMMIT_TIMEOUT, wait).await.is_ok()
+    }
+
+    /// Like [`Self::wait_applied`], but also waits until this broker's replicas have applied all
+    /// changes of durability.
+    pub async fn wait_in_effect(&self, index: RaftIndex) -> bool {
+        self.wait_applied(index).await
+            && self
+                .confirm_reconciled(self.read(ClusterMetadata::durability_version))
+                .await
     }
 
     /// Wakes the callers of [`Self::wait_served`], because the set of partitions that this broker

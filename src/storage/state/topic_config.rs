@@ -534,6 +534,9 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
+/// The name of the topic config and broker config that selects the [`Durability`].
+pub const DURABILITY: &str = "ottla.durability";
+
 /// The condition under which a write may be acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
@@ -655,7 +658,7 @@ impl TopicConfig {
                 "zstd" => text("compression.zstd.level").parse().ok(),
                 _ => None,
             },
-            durability: match text("ottla.durability") {
+            durability: match text(DURABILITY) {
                 "page-cache" => Durability::PageCache,
                 _ => Durability::Fsync,
             },

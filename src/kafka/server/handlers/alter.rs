@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_base::ids::BrokerId;
 use ottla_controller::handle::ChangeError;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::value::Text;
@@ -10,8 +11,8 @@ use ottla_state::access::Operation;
 use ottla_state::broker_config::{CONNECTIONS, DynamicConfigs};
 use ottla_state::group_config;
 use ottla_state::metadata::configs::DRAIN;
-use ottla_state::metadata::{ClusterMetadata, ControllerError, Record, Resource};
-use ottla_state::topic_config::Values;
+use ottla_state::metadata::{ClusterMetadata, ClusterVersion, ControllerError, Record, Resource};
+use ottla_state::topic_config::{DURABILITY, Values};
 
 use crate::call::Call;
 use crate::error;
@@ -28,6 +29,31 @@ const ADMIN_CONNECTIONS: usize = 2;
 pub(super) type ApiError = (ErrorCode, String);
 /// The outcome of the changes to one resource.
 pub(super) type Outcome = Result<(), ApiError>;
+
+/// The brokers whose replicas must have applied a committed change before it is reported as
+/// successful.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Confirm {
+    /// The change does not affect the configs of replicas.
+    Nowhere,
+    /// The client's next request to this broker must see the change.
+    Locally,
+    /// Every replica decides for itself whether to sync, so durability needs all reachable brokers.
+    Everywhere,
+}
+
+impl Confirm {
+    /// Returns what a change to the configs in `names` needs.
+    pub(super) fn of<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
+        let names = names.into_iter().filter(|name| *name != DRAIN);
+        names.fold(Self::Nowhere, |needed, name| {
+            match name == DURABILITY || needed == Self::Everywhere {
+                true => Self::Everywhere,
+                false => Self::Locally,
+            }
+        })
+    }
+}
 
 /// Converts a controller rejection into an error code and message.
 pub(super) fn controller_error(refusal: ControllerError) -> ApiError {
@@ -78,7 +104,7 @@ pub(super) fn change_failed(failure: ChangeError<ApiError>) -> ApiError {
 
 /// Alters each resource of a request in order, and rejects resources that are listed more than
 /// once. Returns each resource's type and name with its error code and message.
-pub(super) async fn alter_each<R, F: Future<Output = Outcome>>(
+pub(super) async fn alter_each<R, F: Future<Output = Result<Confirm, ApiError>>>(
     call: &Call,
     resources: Vec<R>,
     name: fn(&R) -> (i8, Text),
@@ -87,7 +113,6 @@ pub(super) async fn alter_each<R, F: Future<Output = Outcome>>(
     let named: Vec<_> = resources.iter().map(name).collect();
     let repeated = repeated(&named);
     let controller = &call.context.controller;
-    let before = controller.read(ClusterMetadata::version);
     let mut altered = Vec::with_capacity(named.len());
     for (resource, name) in resources.into_iter().zip(named) {
         let outcome = match repeated.contains(&name) {
@@ -97,15 +122,44 @@ pub(super) async fn alter_each<R, F: Future<Output = Outcome>>(
             )),
             false => alter(resource).await,
         };
-        altered.push((name, into_result(call, outcome)));
+        altered.push((name, outcome));
     }
 
-    // The client's next request to this broker must see the new configs.
-    let after = controller.read(ClusterMetadata::version);
-    if after != before {
-        controller.wait_reconciled(after).await;
-    }
+    // Wait even if nothing has changed, because the request may be the retry of one that timed out.
+    let (version, level) = controller.read(|it| (it.version(), it.cluster_version()));
+    let needs = |confirm| altered.iter().any(|(_, outcome)| *outcome == Ok(confirm));
+    let local = async {
+        let is_needed = needs(Confirm::Locally) || needs(Confirm::Everywhere);
+        match is_needed && !controller.confirm_reconciled(version).await {
+            true => Err(call.context.broker),
+            false => Ok(()),
+        }
+    };
+    let remote = async {
+        // Brokers of older cluster versions cannot be asked.
+        match needs(Confirm::Everywhere) && level >= ClusterVersion::SECURITY {
+            true => controller.await_everywhere().await,
+            false => Ok(()),
+        }
+    };
+    let (local, remote) = tokio::join!(biased; local, remote);
+
+    let confirm = |needed| match needed {
+        Confirm::Nowhere => Ok(()),
+        Confirm::Locally => local.map_err(not_applied),
+        Confirm::Everywhere => local.and(remote).map_err(not_applied),
+    };
     altered
+        .into_iter()
+        .map(|(name, outcome)| (name, into_result(call, outcome.and_then(confirm))))
+        .collect()
+}
+
+fn not_applied(broker: BrokerId) -> ApiError {
+    (
+        ErrorCode::REQUEST_TIMED_OUT,
+        format!("The change is committed, but broker {broker} has not applied it yet."),
+    )
 }
 
 /// Splits the items of a request into those that pass `check` and those that `check` rejects.
@@ -206,13 +260,14 @@ pub(super) fn check_resource(
     }
 }
 
-/// Changes a resource's configs, or only validates the change if `validate_only` is set.
+/// Changes a resource's configs, or only validates the change if `validate_only` is set. Returns
+/// the names of the configs that changed.
 pub(super) async fn change(
     call: &Call,
     (resource_type, name): (i8, &str),
     validate_only: bool,
     decide: impl Fn(&ClusterMetadata, Resource) -> Result<Vec<Record>, ControllerError>,
-) -> Outcome {
+) -> Result<Vec<String>, ApiError> {
     let changed = call.context.controller.change(|controller| {
         let resource = controller
             .find_resource(resource_type, name)
@@ -233,18 +288,23 @@ pub(super) async fn change(
     };
     // Values are safe to write to the audit log: only known configs get this far, and none of them
     // is secret.
+    let mut keys = Vec::new();
     for record in changed.await.map_err(change_failed)? {
         match record {
             Record::ConfigSet {
                 name: key, value, ..
-            } => call.audit_change(format_args!("set: {key}={value} of {of} {name:?}")),
+            } => {
+                call.audit_change(format_args!("set: {key}={value} of {of} {name:?}"));
+                keys.push(key);
+            }
             Record::ConfigRemoved { name: key, .. } => {
-                call.audit_change(format_args!("removed: {key} of {of} {name:?}"))
+                call.audit_change(format_args!("removed: {key} of {of} {name:?}"));
+                keys.push(key);
             }
             _ => {}
         }
     }
-    Ok(())
+    Ok(keys)
 }
 
 fn applied(present: &Values, records: &[Record]) -> Values {

@@ -7,7 +7,7 @@ use ottla_protocol::value::Text;
 use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::configs::ConfigOp;
 
-use super::alter::{self, CLIENT_METRICS, GROUP, Outcome};
+use super::alter::{self, ApiError, CLIENT_METRICS, Confirm, GROUP};
 use super::{group_configs, subscription_configs};
 use crate::call::Call;
 
@@ -31,7 +31,11 @@ pub async fn handle(call: &Call, request: AlterConfigsRequest) -> AlterConfigsRe
     }
 }
 
-async fn replace(call: &Call, resource: AlterConfigsResource, validate_only: bool) -> Outcome {
+async fn replace(
+    call: &Call,
+    resource: AlterConfigsResource,
+    validate_only: bool,
+) -> Result<Confirm, ApiError> {
     let names: Vec<&str> = resource
         .configs
         .iter()
@@ -53,10 +57,11 @@ async fn replace(call: &Call, resource: AlterConfigsResource, validate_only: boo
         });
         let changes: Vec<_> = changes.collect();
         let name = &resource.resource_name;
-        return match resource.resource_type {
+        let altered = match resource.resource_type {
             GROUP => group_configs::alter(call, name, &changes, true, validate_only).await,
             _ => subscription_configs::alter(call, name, &changes, true, validate_only).await,
         };
+        return altered.map(|()| Confirm::Nowhere);
     }
     let (resource_type, name) = (resource.resource_type, &*resource.resource_name);
     alter::check_resource(call, resource_type, name, &names)?;
@@ -69,5 +74,13 @@ async fn replace(call: &Call, resource: AlterConfigsResource, validate_only: boo
     let decide = |controller: &ClusterMetadata, resource| {
         controller.decide_replace_configs(resource, &configs)
     };
-    alter::change(call, (resource_type, name), validate_only, decide).await
+    let changed = alter::change(call, (resource_type, name), validate_only, decide).await?;
+    Ok(if validate_only {
+        Confirm::Nowhere
+    } else if changed.is_empty() {
+        // This may be the retry of a request that removed the durability config by omitting it.
+        Confirm::Everywhere
+    } else {
+        Confirm::of(changed.iter().map(String::as_str).chain(names))
+    })
 }

@@ -13,7 +13,9 @@ use ottla_state::compaction_status::COMPACT;
 use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::configs::{ConfigOp, DECLARE_LOST, parse_throttle_rate};
 
-use super::alter::{self, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, Outcome};
+use super::alter::{
+    self, ApiError, BROKER, BROKER_LOGGER, CLIENT_METRICS, Confirm, GROUP, Outcome, TOPIC,
+};
 use super::compaction::request_compaction;
 use super::{broker_loggers, enforce, group_configs, subscription_configs};
 use crate::call::Call;
@@ -47,7 +49,25 @@ pub async fn handle(
     }
 }
 
-async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool) -> Outcome {
+async fn change(
+    call: &Call,
+    resource: AlterConfigsResource,
+    validate_only: bool,
+) -> Result<Confirm, ApiError> {
+    let is_stored = |name: &&str| {
+        ![DECLARE_LOST, ENFORCE, COMPACT].contains(name)
+            && (resource.resource_type == TOPIC || rate(name).is_none())
+    };
+    let names = resource.configs.iter().map(|config| &*config.name);
+    let confirm = match resource.resource_type {
+        TOPIC | BROKER if !validate_only => Confirm::of(names.filter(is_stored)),
+        _ => Confirm::Nowhere,
+    };
+    commit(call, resource, validate_only).await?;
+    Ok(confirm)
+}
+
+async fn commit(call: &Call, resource: AlterConfigsResource, validate_only: bool) -> Outcome {
     let names: Vec<&str> = resource
         .configs
         .iter()
@@ -143,9 +163,7 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
 
 /// Parses a change to a replication throttle rate. Returns the config name and the new rate, or
 /// `None` as the rate to remove the throttle.
-fn parse_rate_change(
-    config: &AlterableConfig,
-) -> Result<(&'static str, Option<u64>), alter::ApiError> {
+fn parse_rate_change(config: &AlterableConfig) -> Result<(&'static str, Option<u64>), ApiError> {
     let name = rate(&config.name).expect("the caller passes only throttle configs");
     match (config.config_operation, config.value.as_deref()) {
         (DELETE, _) => Ok((name, None)),
@@ -181,7 +199,7 @@ async fn declare_broker_lost(
     super::admin::declare_lost(call, broker, validate_only).await
 }
 
-fn operation(config: &AlterableConfig) -> Result<(String, ConfigOp), alter::ApiError> {
+fn operation(config: &AlterableConfig) -> Result<(String, ConfigOp), ApiError> {
     let value = config.value.as_deref().map(str::to_owned);
     let change = match config.config_operation {
         SET => ConfigOp::Set(value),

@@ -18,6 +18,7 @@ use super::state::ClusterMetadata;
 use super::storage::StorageChange;
 use crate::access;
 use crate::links::LinkChange;
+use crate::topic_config::DURABILITY;
 
 impl ClusterMetadata {
     /// Adds `record` to the change history. Must be called before the record is applied, while the
@@ -49,7 +50,10 @@ impl ClusterMetadata {
                 self.changes.balancer_changed = at;
                 return;
             }
-            Record::ConfigSet { resource, .. } | Record::ConfigRemoved { resource, .. } => {
+            Record::ConfigSet { resource, name, .. } | Record::ConfigRemoved { resource, name } => {
+                if name == DURABILITY {
+                    self.changes.durability_changed = at;
+                }
                 match resource {
                     Resource::Topic(topic) => (all_of(*topic), None),
                     // Broker configs are the defaults for topic configs, so any topic may be
@@ -101,6 +105,12 @@ impl ClusterMetadata {
     #[must_use]
     pub const fn brokers_version(&self) -> RaftIndex {
         self.changes.brokers_changed
+    }
+
+    /// Returns a version that increases whenever a durability config is set or removed.
+    #[must_use]
+    pub const fn durability_version(&self) -> RaftIndex {
+        self.changes.durability_changed
     }
 
     /// Returns a version that increases with every change that can affect the balancer's plan.

@@ -38,6 +38,8 @@ pub(super) struct Changes {
     pub(super) metadata_changed: RaftIndex,
     /// The index of the last entry that changed a drain or the balancer's settings.
     pub(super) balancer_changed: RaftIndex,
+    /// An upper bound on the index of the last entry that changed a durability config.
+    pub(super) durability_changed: RaftIndex,
 }
 
 /// Always equal, so that the change history is ignored when controller states are compared.
@@ -57,6 +59,7 @@ impl Changes {
             restored: version,
             brokers_changed: version,
             metadata_changed: version,
+            durability_changed: version,
             ..Self::default()
         }
     }
