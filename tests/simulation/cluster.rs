@@ -20,6 +20,7 @@ mod large;
 mod leader_faults;
 mod movers;
 mod offline;
+mod page_cache;
 mod racks;
 mod readers;
 pub mod replicas;

@@ -7,13 +7,15 @@
 //!   expiry.
 //! - [`scrub`], [`online_repair`]: detect corruption and repair it from other replicas.
 //! - [`hibernation`]: hibernates the Raft cores of idle partitions.
-//! - [`page_cache`], [`lost_page_cache`]: handle the loss of unsynced writes after a power failure.
+//! - [`page_cache`], [`lost_page_cache`], [`divergence`]: handle the loss of unsynced writes after a
+//!   power failure.
 //! - [`unclean_recovery`]: recovers partitions that have permanently lost their quorum.
 
 mod assignment;
 mod cleaned_repair;
 mod compaction_queue;
 mod deleted_terms;
+mod divergence;
 pub(super) mod hibernation;
 pub(super) mod housekeeping;
 pub(super) mod lost_page_cache;

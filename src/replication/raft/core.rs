@@ -30,7 +30,7 @@ use crate::runtime::{GroupScope, JoinHandle};
 use crate::settings::raft_config;
 use crate::transport::client::GroupNetwork;
 use crate::transport::heartbeats::HeartbeatRequests;
-use crate::types::{RaftLogId, Runtime, TypeConfig, log_id};
+use crate::types::{RaftLogId, RaftVote, Runtime, TypeConfig, log_id};
 
 pub(super) type Raft = openraft::Raft<TypeConfig, Applier>;
 pub(super) type Metrics = RaftMetrics<TypeConfig>;
@@ -520,6 +520,26 @@ impl Core {
                 ..last
             },
         ))
+    }
+
+    /// Stops the core because the leader with `vote` lacks the `committed` entry, unless that leader
+    /// was deposed.
+    pub(super) async fn refuse_leader(&self, vote: RaftVote, committed: ottla_base::ids::LogId) {
+        let (Some(parts), Some(raft)) = (self.parts.upgrade(), self.if_awake()) else {
+            return;
+        };
+        let stored = parts.store.stored_vote().ok().flatten();
+        let is_deposed = stored.is_some_and(|it| it.leader_id.term > vote.leader_id.term);
+        if is_deposed || self.metrics(|metrics| metrics.running_state.is_err()) {
+            return;
+        }
+        tracing::error!(
+            partition = %parts.store.id(), %committed, leader = %vote.leader_id.voted_for,
+            "the leader lacks entries that this replica has committed; stopping the replica, which may have \
+             their only copy"
+        );
+        self.direct.close();
+        drop(Runtime::scope(self.seed, raft.shutdown()).await);
     }
 
     fn failed(&self, parts: &CoreParts, error: &Stopped) {

@@ -14,6 +14,7 @@ mod commit_wakeups;
 mod core;
 mod deprecated;
 mod direct;
+mod divergence;
 mod entries;
 pub mod group;
 mod hibernated_start;

@@ -423,27 +423,6 @@ impl LogStore {
         })
     }
 
-    /// Adds the cause and the remedy to a refused truncation of committed entries. This replica may
-    /// have their only copy, so the operator decides whether to discard them.
-    fn explain_truncation(&self, error: LogError) -> io::Error {
-        if !matches!(error, LogError::TruncateCommitted { .. }) {
-            return to_io(error);
-        }
-        let advice = if self.flusher.is_page_cache() {
-            format!(
-                "With page-cache durability, a power failure on a majority of the replicas can \
-                 cause this. If the partition accepts writes without this replica, stop this \
-                 broker, move {} out of its data directory, and start it to rebuild the replica",
-                ottla_log::directory(self.id)
-            )
-        } else {
-            "Keep its files, and find out why the other replicas lost data".to_owned()
-        };
-        io::Error::other(format!(
-            "{error}, but the leader has lost them; this replica may have the only copy. {advice}"
-        ))
-    }
-
     /// Waits for a corrupt entry to be repaired, if this log supports online repair. Returning the
     /// read error immediately would stop the Raft core.
     async fn wait_for_repair(&self, index: RaftIndex) -> io::Result<()> {
@@ -851,7 +830,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let from = last.map_or(0, |last| last.index() + 1);
         self.run_blocking(Lane::Write, move |store| {
             let truncated = store.log.truncate_from(RaftIndex(from));
-            truncated.map_err(|error| store.explain_truncation(error))
+            truncated.map_err(explain_truncation)
         })
         .await
     }
@@ -862,6 +841,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // the compacted range, so clients never read the segments before it.
         self.log.delete_before(Offset(i64::MAX));
         Ok(())
+    }
+}
+
+/// Adds the cause to a refused truncation of committed entries.
+fn explain_truncation(error: LogError) -> io::Error {
+    match error {
+        LogError::TruncateCommitted { .. } => io::Error::other(format!(
+            "{error}, but the leader has lost them; this replica may have the only copy"
+        )),
+        other => to_io(other),
     }
 }
 

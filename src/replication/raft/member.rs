@@ -17,6 +17,7 @@ use ottla_net::BoxFuture;
 use crate::applier::decode_stored_membership;
 use crate::core::{Core, CoreGuard, Metrics, Raft, Stopped};
 use crate::direct::CorePermit;
+use crate::divergence::contradicted_entry;
 use crate::reserve::{Purpose, reserve, reserve_for_coordinator};
 use crate::settings::VOTE_TIMEOUT;
 use crate::shared_machine::SharedMachine;
@@ -218,9 +219,14 @@ impl ReplicaHandle for GroupMember {
         let (core, in_core) = (Arc::clone(&self.core), Arc::<RequestsInCore>::default());
         let requests = requests.then({
             let (core, in_core) = (Arc::clone(&core), Arc::clone(&in_core));
+            let log = Arc::clone(&self.log);
             move |request| {
                 let (core, in_core) = (Arc::clone(&core), Arc::clone(&in_core));
+                let contradicted = contradicted_entry(&log, &request);
                 async move {
+                    if let Some(committed) = contradicted {
+                        Box::pin(core.refuse_leader(request.vote, committed)).await;
+                    }
                     in_core.add(&core, request.vote).await;
                     request
                 }

@@ -650,7 +650,7 @@ fn only_a_later_incarnation_of_the_sole_voter_takes_over_its_log() {
 }
 
 #[tokio::test]
-async fn a_refused_truncation_suggests_a_rebuild_only_with_page_cache_durability() {
+async fn a_truncation_of_committed_entries_is_refused_with_either_durability() {
     for page_cache in [false, true] {
         let disk = MemDisk::inline();
         let parts = open(&disk, LogConfig::default());
@@ -665,10 +665,9 @@ async fn a_refused_truncation_suggests_a_rebuild_only_with_page_cache_durability
         let error = store.truncate_after(None).await.unwrap_err().to_string();
         let directory = ottla_log::directory(ID);
         assert!(error.contains("the leader has lost them"), "{error}");
-        assert_eq!(error.contains(&directory), page_cache, "{error}");
         assert_eq!(log.state().last, Some(last));
 
-        // The remedy is safe only if recovery notices the loss, so that the replica is replaced.
+        // If an operator moves the files away, recovery must notice, so that the replica is replaced.
         let (done, synced) = tokio::sync::oneshot::channel();
         journal.sync(Box::new(move |outcome| drop(done.send(outcome))));
         synced.await.unwrap().unwrap();

@@ -24,7 +24,7 @@ pub(super) const CUT: &str = ".cut";
 
 /// The suffix of a file that holds a copy of the corrupt bytes that a repair replaced.
 pub(super) const DAMAGED: &str = ".damaged";
-/// The suffix of a cleaned segment that the journal does not list.
+/// The suffix of a segment that the journal does not list: a cleaned one, or one of a replaced replica.
 pub(super) const UNLISTED: &str = ".unlisted";
 
 /// The name of a segment: its first Raft index, first offset and generation.

@@ -16,7 +16,7 @@ use ottla_flush::Flusher;
 use ottla_flush::blocking::on_disk;
 use ottla_log::disk::{Disk, Lane, Open};
 use ottla_log::journal::Journal;
-use ottla_log::{Log, LogConfig, LogError, LogRecoveryReport, PreviousShutdown};
+use ottla_log::{Log, LogConfig, LogError, LogRecoveryReport, PreviousShutdown, set_aside};
 use ottla_raft::applier::SnapshotSource;
 use ottla_raft::log_store::store_initial_term;
 use ottla_raft::transport::link::Link;
@@ -374,11 +374,17 @@ enum OpenPartitionError {
 
 impl Partitions {
     /// Opens a partition and adds it to the replica set as online or offline. If the replica has
-    /// lost acknowledged records that other replicas have, asks the controller to replace it
-    /// instead.
+    /// lost acknowledged records that other replicas have, or has diverged from its leader, asks the
+    /// controller to replace it instead.
     ///
     /// `count` is the number of partitions being opened together.
     pub async fn open_partition(&self, id: PartitionId, wanted: AssignedPartition, count: usize) {
+        let diverged = self.ended.diverged.lock().remove(&id);
+        if let Some((_, lost)) = diverged.filter(|(me, _)| *me == wanted.me && wanted.is_shared) {
+            self.replicas.remove(id);
+            return self.discard_diverged_replica(id, &wanted, lost).await;
+        }
+
         let replica = match self.try_open(id, &wanted, count).await {
             Ok(replica) => replica,
             Err(OpenPartitionError::LostRecords) if wanted.is_shared => {
@@ -464,7 +470,7 @@ impl Partitions {
         self.replicas
             .insert(id, HostedPartition::Offline(reason.into()));
         if is_tried_again {
-            self.schedule_reopen(id, Vec::new());
+            self.schedule_reopen(id, Vec::new(), None);
         }
     }
 
@@ -508,6 +514,46 @@ impl Partitions {
     /// Asks the controller to replace a replica that has lost acknowledged records, then deletes
     /// the replica's files.
     async fn discard_replica(&self, id: PartitionId, wanted: &AssignedPartition) {
+        if self.replace_replica(id, wanted).await {
+            tracing::warn!(
+                topic = wanted.name, partition = %id, replica = %wanted.me,
+                "a replica has lost acknowledged records; rebuilding it from the other replicas"
+            );
+            self.remove_replica_files(id).await;
+        }
+    }
+
+    /// Like [`Self::discard_replica`], but sets aside the entries from `lost` onward, because the
+    /// replica may have their only copy.
+    async fn discard_diverged_replica(
+        &self,
+        id: PartitionId,
+        wanted: &AssignedPartition,
+        lost: RaftIndex,
+    ) {
+        self.release_log(id).await;
+        if !self.replace_replica(id, wanted).await {
+            return;
+        }
+        tracing::error!(
+            topic = wanted.name, partition = %id, replica = %wanted.me, kept_in = ottla_log::directory(id),
+            "the other replicas have lost records with page-cache durability: setting this replica's copy \
+             aside and rebuilding the replica"
+        );
+        let (disk, journal) = (Arc::clone(&self.disk), Arc::clone(&self.journal));
+        let replaced = wanted.me.incarnation;
+        let emptied = on_disk(&self.disk, Lane::Background, move || {
+            journal.remove_group(id, Box::new(drop));
+            set_aside::empty_log(disk.as_ref(), id, replaced, lost)
+        });
+        if let Ok(Err(error)) = emptied.await {
+            tracing::error!(partition = %id, %error, "could not remove a partition's files");
+        }
+    }
+
+    /// Asks the controller to replace a replica, and returns whether it did. If not, the partition
+    /// is opened again later.
+    async fn replace_replica(&self, id: PartitionId, wanted: &AssignedPartition) -> bool {
         let forgotten = [(id, wanted.me)];
         let replace = |controller: &ClusterMetadata| {
             Ok::<_, Infallible>((controller.decide_replace_replicas(&forgotten), ()))
@@ -522,13 +568,9 @@ impl Partitions {
                 tokio::time::sleep(REPLACE_RETRY_DELAY).await;
                 controller.request_reconcile(id);
             });
-            return;
+            return false;
         }
 
-        tracing::warn!(
-            topic = wanted.name, partition = %id, replica = %wanted.me,
-            "a replica has lost acknowledged records; rebuilding it from the other replicas"
-        );
         // Delete the files only after the replacement is committed. With an empty log, the old
         // incarnation would vote as if it had never acknowledged anything.
         let is_listed = self
@@ -538,7 +580,7 @@ impl Partitions {
             !is_listed,
             "forgotten-never-votes: the replica of {id} was not replaced"
         );
-        self.remove_replica_files(id).await;
+        true
     }
 
     /// Removes a partition from the disk and the journal. Returns whether its files were deleted.

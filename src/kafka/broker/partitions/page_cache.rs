@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 
 use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
+use ottla_replica::Replica;
 use ottla_state::metadata::PartitionScope;
 
 use super::state::Partitions;
@@ -69,7 +70,7 @@ impl Partitions {
     /// Returns whether a topic can be removed from the `page-cache-topics` file: all of its local
     /// records are synced, and all of its replicas are online and caught up. An offline replica may
     /// return with data missing, and this broker may then need the entry to decide on unclean
-    /// recovery.
+    /// recovery. Likewise, a local replica may have records that a later leader has lost.
     fn is_safe_to_unlist(&self, topic: TopicId) -> bool {
         let alive = self.node.alive();
         let is_there = |broker: BrokerId| broker == self.node.me() || alive.contains(&broker);
@@ -92,6 +93,17 @@ impl Partitions {
             .ids_in(&PartitionScope::topic(topic))
             .into_iter()
             .filter_map(|id| self.replicas.get(id));
-        is_whole && held.all(|replica| replica.group().flusher().has_synced_acks())
+        is_whole
+            && held.all(|replica| {
+                replica.group().flusher().has_synced_acks() && self.follows_leader(&replica)
+            })
+    }
+
+    /// Returns whether a replica is the only voter, or has committed an entry of the latest term.
+    fn follows_leader(&self, replica: &Replica) -> bool {
+        let (group, leader) = (replica.group(), self.node.leader(replica.id()));
+        let committed = replica.log().committed().map(|id| id.term);
+        group.members().voters == [BTreeSet::from([group.me()])]
+            || leader.is_some_and(|(_, term)| committed >= Some(term))
     }
 }

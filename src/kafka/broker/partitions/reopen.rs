@@ -18,6 +18,7 @@ use ottla_state::metadata::ClusterMetadata;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::divergence::first_lost_entry;
 use super::online_repair::{REPAIR_BACKOFF_MIN, RepairBackoff};
 use super::state::Partitions;
 
@@ -47,7 +48,10 @@ impl Partitions {
                 tracing::error!(partition = %replica.id(), %reason, "a partition is offline");
                 self.stop_coordinator(replica.id());
                 replica.close().await;
-                self.schedule_reopen(replica.id(), replica.log().damage());
+                let may_diverge = self.page_cache_topics.has(replica.id().topic);
+                let suspect =
+                    may_diverge.then(|| (replica.group().me(), Arc::clone(replica.log())));
+                self.schedule_reopen(replica.id(), replica.log().damage(), suspect);
             }
         }
         if !ended.is_empty() {
@@ -55,12 +59,24 @@ impl Partitions {
         }
     }
 
-    /// Schedules a partition to be reopened after its backoff.
-    pub(crate) fn schedule_reopen(&self, id: PartitionId, damage: Vec<CorruptRange>) {
+    /// Schedules a partition to be reopened after its backoff. A `suspect` replica is rebuilt
+    /// instead if its leader lacks entries that are committed in its log.
+    pub(crate) fn schedule_reopen(
+        &self,
+        id: PartitionId,
+        damage: Vec<CorruptRange>,
+        suspect: Option<(ReplicaId, Arc<Log>)>,
+    ) {
         let after = self.ended.next_backoff(id, Instant::now());
         let (ended, controller) = (Arc::clone(&self.ended), Arc::clone(&self.controller));
+        let node = Arc::clone(&self.node);
         self.tasks.spawn(async move {
             tokio::time::sleep(after).await;
+            if let Some((me, log)) = suspect
+                && let Some(lost) = first_lost_entry(&node, &log).await
+            {
+                ended.diverged.lock().insert(id, (me, lost));
+            }
             if ended.has(id) {
                 ended.request_reopen(&controller, id, damage);
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_base::ids::PartitionId;
+use ottla_base::ids::{PartitionId, RaftIndex, ReplicaId};
 use ottla_base::sync::Mutex;
 use ottla_controller::handle::ControllerHandle;
 use ottla_log::CorruptRange;
@@ -23,6 +23,8 @@ pub(crate) struct ReopenQueue {
     pauses: Mutex<BTreeMap<PartitionId, RetryBackoff>>,
     /// The partitions that are ready to be reopened, with the known corrupt ranges of their logs.
     due: Mutex<BTreeMap<PartitionId, Vec<CorruptRange>>>,
+    /// The replicas to rebuild instead, each with the first committed entry that its leader lacks.
+    pub(super) diverged: Mutex<BTreeMap<PartitionId, (ReplicaId, RaftIndex)>>,
 }
 
 impl ReopenQueue {
@@ -47,6 +49,7 @@ impl ReopenQueue {
     pub(crate) fn remove(&self, id: PartitionId) {
         self.pauses.lock().remove(&id);
         self.due.lock().remove(&id);
+        self.diverged.lock().remove(&id);
     }
 
     /// Asks the reconciler to reopen a partition now.
