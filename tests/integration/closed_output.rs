@@ -117,6 +117,41 @@ fn the_exit_code_is_the_result_of_the_work() {
 }
 
 #[test]
+fn nothing_is_settled_or_committed_if_stdout_was_closed_at_the_start() {
+    let server = Server::start_with(|config| config.groups.initial_rebalance_delay_ms = 0);
+    let ok = |line: &str, input: &[u8]| {
+        output_text(server.address(), &Vec::from_iter(line.split(' ')), input)
+    };
+    let exit = |line: &str, redirection: &str| {
+        let ottla = command(server.address(), &[]);
+        let output = std::process::Command::new("sh")
+            .args(["-c", &format!("exec \"$0\" {line} {redirection}")])
+            .arg(ottla.get_program())
+            .env_remove("OTTLA_PROFILE")
+            .envs(ottla.get_envs().filter_map(|(key, it)| Some((key, it?))))
+            .output();
+        output.unwrap().status.code()
+    };
+    ok("queue create jobs", b"");
+    ok("produce jobs", b"first\nsecond\nthird\n");
+
+    for line in [
+        "consume jobs --queue jobs --num 1",
+        "consume jobs --group billing --num 1",
+    ] {
+        assert_eq!(exit(line, ">&-"), Some(1), "{line}");
+        // The second is open for reading too, like Python's `subprocess.DEVNULL`.
+        for discard in ["> /dev/null", "1<> /dev/null"] {
+            assert_eq!(exit(line, discard), Some(0), "{line} {discard}");
+        }
+        assert_eq!(ok(line, b""), "third\n", "{line}");
+    }
+    for line in ["user set alice", "topic export jobs"] {
+        assert_eq!(exit(line, ">&-"), Some(1), "{line}");
+    }
+}
+
+#[test]
 fn a_closed_pipe_does_not_end_the_wait_for_a_drain() {
     let cluster = Cluster::start(|_| Vec::new());
     let address = cluster.broker(1).address();

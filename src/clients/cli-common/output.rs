@@ -8,6 +8,7 @@
 
 use std::io::{self, Write};
 
+use ottla_base::platform::was_stdout_closed;
 use ottla_base::printable::shown;
 use serde_json::Value;
 use unicode_width::UnicodeWidthStr as _;
@@ -25,6 +26,16 @@ macro_rules! notice {
 /// Prints text to standard error. There is nowhere to report a failure, so it is ignored.
 pub fn print_stderr(text: &str) {
     let _ = io::stderr().write_all(text.as_bytes());
+}
+
+/// Fails if standard output was closed at the start, as with `>&-`. Writes succeed regardless, so
+/// a command must call this if its output cannot be lost.
+pub fn check_stdout_is_open() -> io::Result<()> {
+    if was_stdout_closed() {
+        Err(io::Error::other("it was closed when the command started"))
+    } else {
+        Ok(())
+    }
 }
 
 fn write_stdout(text: &str) -> io::Result<()> {
@@ -53,7 +64,9 @@ pub fn print_table<const N: usize>(
 
 /// Prints a command's product verbatim, and fails if the pipe is closed.
 pub fn print_product(text: &str) -> Result<(), Failure> {
-    write_stdout(text).map_err(Failure::lost_product)
+    check_stdout_is_open()
+        .and_then(|()| write_stdout(text))
+        .map_err(Failure::lost_product)
 }
 
 /// Output that ends when its reader does. A closed pipe is an error whose exit code is 0, so a

@@ -99,6 +99,10 @@ calls! {
     /// Returns the number of unread bytes in a pipe, given its write end.
     unread_bytes(pipe: &File) -> io::Result<u64>;
 
+    /// Returns whether standard output was closed when the process started. Rust then opens
+    /// `/dev/null` in its place, so writes succeed. The fallback cannot tell, and returns false.
+    was_stdout_closed() -> bool;
+
     /// Sets the niceness of the calling thread. Elsewhere it belongs to the process, so the
     /// fallback fails.
     set_thread_niceness(niceness: i32) -> io::Result<()>;

@@ -17,6 +17,7 @@ use decoder::Decoder;
 use member::Member;
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::exit::Exit;
+use ottla_cli_common::output::check_stdout_is_open;
 use ottla_cli_common::output::stream::ignore_closed;
 use ottla_cli_common::{connect, notice};
 use ottla_client::Client;
@@ -64,6 +65,9 @@ async fn consume(args: &Args) -> Result<(), Failure> {
         return Ok(());
     }
     args.check_format()?;
+    if args.group.is_some() || args.queue.is_some() {
+        check_stdout_is_open().map_err(Failure::stdout)?;
+    }
 
     let decoder = Decoder::new(args, filter.is_set())?;
     let mut client = connect_client(args).await?;

@@ -9,6 +9,7 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Advice, FallocateFlags, Mode, OFlags, fadvise, fallocate, open, syncfs};
@@ -17,6 +18,28 @@ use rustix::process::{Signal, set_parent_process_death_signal, setpriority_proce
 unsafe extern "C" {
     // Neither the standard library nor rustix offers it. It is safe because it takes no pointers.
     safe fn sync_file_range(fd: c_int, offset: i64, bytes: i64, flags: c_uint) -> c_int;
+    // The version in rustix requires an open descriptor.
+    fn fcntl(fd: c_int, command: c_int, ...) -> c_int;
+}
+
+static WAS_STDOUT_CLOSED: AtomicBool = AtomicBool::new(false);
+
+/// Runs before Rust's runtime. Afterward, a closed descriptor looks exactly like the `/dev/null`
+/// that Python's `subprocess.DEVNULL` passes on purpose.
+#[used]
+#[unsafe(link_section = ".init_array")]
+static CHECK_STDOUT: extern "C" fn() = check_stdout;
+
+extern "C" fn check_stdout() {
+    const STDOUT: c_int = 1;
+    const F_GETFD: c_int = 1;
+    // SAFETY: `F_GETFD` takes no argument and changes nothing.
+    let is_closed = unsafe { fcntl(STDOUT, F_GETFD) } == -1;
+    WAS_STDOUT_CLOSED.store(is_closed, Ordering::Relaxed);
+}
+
+pub(super) fn was_stdout_closed() -> bool {
+    WAS_STDOUT_CLOSED.load(Ordering::Relaxed)
 }
 
 pub(super) fn sync_filesystem(directory: &File) -> io::Result<()> {

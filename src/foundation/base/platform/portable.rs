@@ -98,6 +98,10 @@ pub(super) fn unread_bytes(pipe: &File) -> io::Result<u64> {
     Ok(rustix::io::ioctl_fionread(pipe)?.max(pipe.metadata()?.len()))
 }
 
+pub(super) fn was_stdout_closed() -> bool {
+    false
+}
+
 pub(super) fn set_thread_niceness(_: i32) -> io::Result<()> {
     needs_linux("a thread's own niceness")
 }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use flate2::write::GzEncoder;
 use ottla_cli_common::connect::Failure;
+use ottla_cli_common::output::check_stdout_is_open;
 
 const BUFFER_BYTES: usize = 256 << 10;
 
@@ -113,6 +114,7 @@ impl Output {
 
 fn open(path: Option<&Path>) -> io::Result<(Sink, Option<PartialFile>)> {
     let Some(path) = path else {
+        check_stdout_is_open()?;
         return Ok((
             Sink::Plain(io::stdout().as_fd().try_clone_to_owned()?.into()),
             None,
