@@ -26,6 +26,7 @@ mod holds;
 pub mod member;
 pub mod others;
 pub mod scenario;
+mod stale_metadata;
 mod streams;
 mod tests;
 

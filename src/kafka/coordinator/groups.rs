@@ -13,6 +13,7 @@ use ottla_state::groups::offsets::ExpiryCursor;
 use ottla_state::groups::shard::GroupShard;
 use ottla_state::shard::Shard;
 
+use crate::metadata_check::MetadataCheck;
 use crate::round::{CoordinatorRound, Work};
 use crate::runtime::Coordinators;
 
@@ -33,6 +34,14 @@ impl GroupCoordinators {
         setup: <GroupShard as Shard>::Setup,
     ) -> BoxFuture<'static, ()> {
         self.start(replica, clock, disk, setup, None)
+    }
+
+    /// Returns the metadata check for a request that has just arrived.
+    #[must_use]
+    pub fn metadata_check(&self) -> Arc<MetadataCheck> {
+        let mut latest = self.latest_check.lock();
+        latest.take_if(|check| !check.is_recent());
+        Arc::clone(latest.get_or_insert_with(|| Arc::new(MetadataCheck::new())))
     }
 
     /// Expires obsolete offsets on every coordinator. If `deleted` is set, only removes the offsets

@@ -4,13 +4,15 @@
 //! - [`runtime`]: the task that runs a coordinator of either kind. It processes requests in rounds,
 //!   commits the resulting records, and responds.
 //! - `request_queue`: the queue that feeds requests to that task.
-//! - [`groups`]: the consumer group coordinators.
+//! - [`groups`]: the consumer group coordinators. [`MetadataCheck`] keeps them from using the id of
+//!   a deleted topic.
 //! - [`Transactions`]: the transaction coordinators. `markers` delivers their markers to
 //!   partitions, and `peer_calls` handles their RPCs from other brokers.
 
 mod deprecated;
 pub mod groups;
 mod markers;
+mod metadata_check;
 mod peer_calls;
 mod request_queue;
 mod round;
@@ -18,5 +20,6 @@ pub mod runtime;
 mod transactions;
 
 pub use groups::{GroupCoordinators, GroupRound};
+pub use metadata_check::{MetadataCheck, MetadataStatus};
 pub use runtime::{CoordinatorError, CoordinatorFaultHook, CoordinatorRound, Coordinators, Work};
-pub use transactions::Transactions;
+pub use transactions::{TRANSACTIONAL_IDLE_MIN, Transactions};

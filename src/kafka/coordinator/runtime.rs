@@ -29,6 +29,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, Sleep, sleep_until, timeout_at};
 
+use crate::metadata_check::MetadataCheck;
 use crate::request_queue::{Request, RequestQueue, RequestReceiver};
 pub use crate::round::{CoordinatorRound, Work};
 
@@ -103,6 +104,7 @@ pub struct Coordinators<S: Shard> {
     /// A lock per partition, held by its coordinator task. A new task only loads the shard after
     /// the previous task and its proposals have finished.
     turns: Mutex<HashMap<PartitionId, Arc<tokio::sync::Mutex<()>>>>,
+    pub(super) latest_check: Mutex<Option<Arc<MetadataCheck>>>,
     tamper: Option<Arc<dyn CoordinatorFaultHook<S>>>,
 }
 
@@ -113,6 +115,7 @@ impl<S: Shard> Coordinators<S> {
         Self {
             queues: RwLock::default(),
             turns: Mutex::default(),
+            latest_check: Mutex::default(),
             tamper,
         }
     }

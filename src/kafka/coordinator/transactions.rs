@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use ottla_base::clock::Clock;
 use ottla_base::flaws::Flaw;
@@ -29,6 +30,10 @@ use crate::groups::GroupCoordinators;
 use crate::round::Work;
 use crate::runtime::{CoordinatorError, Coordinators};
 
+/// A partition keeps a transactional producer's state for at least this long, whatever the
+/// configured expiry. Only that state shows that a delayed batch or marker belongs to a transaction
+/// that has ended. TCP stops retransmitting after about this time.
+pub const TRANSACTIONAL_IDLE_MIN: Duration = Duration::from_secs(15 * 60);
 /// The maximum number of transactions whose markers are in flight at once. A hundred thousand
 /// transactions may time out together.
 const DELIVERIES_MAX: usize = 1024;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use ottla_base::ids::{BASE64_URL, PartitionId, TopicId};
-use ottla_coordinator::GroupRound;
+use ottla_coordinator::{GroupRound, MetadataStatus};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::value::Text;
 use ottla_state::access::Operation;
@@ -37,6 +37,26 @@ impl TopicNameCache {
 /// hold offsets for a topic that the broker does not know yet.
 pub(super) async fn knows_topics(call: &Call, is_known: impl Fn() -> bool) -> bool {
     is_known() || call.context.controller.catch_up().await
+}
+
+/// Checks whether the topics that this broker knows may have been deleted and re-created.
+///
+/// # Errors
+/// Fails if the check would have to call another broker, and this is not the group's coordinator.
+pub(super) async fn check_metadata(call: &Call, group: &str) -> Result<MetadataStatus, ErrorCode> {
+    let context = &call.context;
+    let check = context.coordinators.metadata_check();
+    if check.has_passed() {
+        return Ok(MetadataStatus::Current);
+    }
+    // The clients of a broker that is cut off must not wait for its calls to time out.
+    if !context.controller.leads() {
+        let replica = context.replicas.get(use_partition_of(call, group)?);
+        replica
+            .and_then(|it| it.term())
+            .ok_or(ErrorCode::NOT_COORDINATOR)?;
+    }
+    Ok(Box::pin(check.status(&context.controller, &context.node)).await)
 }
 
 /// Runs `work` on the group's coordinator. If `alone` is set, `work` runs only after all earlier

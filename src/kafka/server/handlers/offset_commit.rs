@@ -2,6 +2,7 @@
 //! metadata is within the size limit.
 
 use ottla_base::ids::{Offset, PartitionIndex, Timestamp, TopicId};
+use ottla_coordinator::MetadataStatus;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponsePartition,
@@ -29,19 +30,15 @@ pub(super) type Offsets = Vec<(Text, PartitionIndex, CommittedOffset)>;
 
 /// Handles one OffsetCommit request.
 pub async fn handle(call: &Call, request: OffsetCommitRequest) -> OffsetCommitResponse {
-    if let Err(code) = call.check_group(Operation::Read, &request.group_id) {
+    let by_id = call.version() >= IDS_FROM;
+    if let Err(code) = check_group(call, &request.group_id, by_id).await {
         return OffsetCommitResponse {
             topics: reject_all(&request.topics, code),
             ..Default::default()
         };
     }
-    let (offsets, mut topics) = check_all(
-        call,
-        &request.topics,
-        call.version() >= IDS_FROM,
-        request.retention_time_ms,
-    )
-    .await;
+    let (offsets, mut topics) =
+        check_all(call, &request.topics, by_id, request.retention_time_ms).await;
     let code = commit(call, &request, offsets).await;
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     partitions
@@ -50,6 +47,17 @@ pub async fn handle(call: &Call, request: OffsetCommitRequest) -> OffsetCommitRe
     OffsetCommitResponse {
         topics,
         ..Default::default()
+    }
+}
+
+/// Checks that the client may commit for the group, and that this broker can resolve topic names.
+/// An offset that is stored with the id of a deleted topic would be acknowledged and then dropped.
+pub(super) async fn check_group(call: &Call, group: &str, by_id: bool) -> Result<(), ErrorCode> {
+    call.check_group(Operation::Read, group)?;
+    if by_id || group::check_metadata(call, group).await? == MetadataStatus::Current {
+        Ok(())
+    } else {
+        Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
     }
 }
 

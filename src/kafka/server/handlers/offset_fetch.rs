@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{PartitionIndex, TopicId};
+use ottla_coordinator::MetadataStatus;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::offset_fetch::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
@@ -282,6 +283,14 @@ async fn fetch(
         other => panic!("unexpected coordinator response to OffsetFetch: {other:?}"),
     };
 
+    // A consumer of a re-created topic would skip to the old topic's offset. Without a controller
+    // quorum that cannot be ruled out, but consumers must still be able to start.
+    if call.version() < IDS_FROM
+        && found.iter().any(|(_, _, committed)| committed.is_some())
+        && group::check_metadata(call, &group.group_id).await? == MetadataStatus::Behind
+    {
+        return Err(NOT_CAUGHT_UP);
+    }
     let is_of_another = |(topic, _, committed): &FetchedOffset| {
         let of = committed.as_ref().and_then(|committed| committed.topic);
         of.is_some() && of != call.context.controller.topic_id(topic)

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use super::add_offsets_to_txn::partition_of_group;
 use super::group;
-use super::offset_commit::{Offsets, check_all, reject_all};
+use super::offset_commit::{Offsets, check_all, check_group, reject_all};
 use crate::call::Call;
 use crate::error;
 
@@ -43,21 +43,25 @@ pub async fn handle(call: &Call, mut request: TxnOffsetCommitRequest) -> TxnOffs
         .into_iter()
         .map(plain)
         .collect();
-    let allowed = call.check_transaction(Operation::Write, &request.transactional_id);
-    let (offsets, checked) =
-        match allowed.and_then(|()| call.check_group(Operation::Read, &request.group_id)) {
-            Ok(()) => check_all(call, &asked, call.version() >= IDS_FROM, -1).await,
-            Err(code) => (Vec::new(), reject_all(&asked, code)),
-        };
-    let code = match if offsets.is_empty() {
-        ErrorCode::NONE
-    } else {
-        group::code(commit(call, &request, offsets).await)
-    } {
+    let by_id = call.version() >= IDS_FROM;
+    let allowed = match call.check_transaction(Operation::Write, &request.transactional_id) {
+        Ok(()) => check_group(call, &request.group_id, by_id).await,
+        denied => denied,
+    };
+    let for_version = |code| match code {
         ErrorCode::COORDINATOR_LOAD_IN_PROGRESS if call.version() < LOADING_FROM => {
             ErrorCode::COORDINATOR_NOT_AVAILABLE
         }
         code => code,
+    };
+    let (offsets, checked) = match allowed {
+        Ok(()) => check_all(call, &asked, by_id, -1).await,
+        Err(code) => (Vec::new(), reject_all(&asked, for_version(code))),
+    };
+    let code = if offsets.is_empty() {
+        ErrorCode::NONE
+    } else {
+        for_version(group::code(commit(call, &request, offsets).await))
     };
 
     let topics = checked.into_iter().map(|topic| {
