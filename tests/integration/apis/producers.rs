@@ -15,7 +15,7 @@ use crate::support::client::produce;
 /// The timeout for conditions that a test waits for.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-fn new_producer(client: &mut Client) -> i64 {
+pub fn new_producer(client: &mut Client) -> i64 {
     let response = client.ask(&InitProducerIdRequest {
         producer_id: -1,
         producer_epoch: -1,
@@ -29,7 +29,7 @@ fn new_producer(client: &mut Client) -> i64 {
 }
 
 /// Sends one record under a sequence number, and returns its offset or the error.
-fn send(client: &mut Client, id: i64, base_sequence: i32) -> Result<i64, ErrorCode> {
+pub fn send(client: &mut Client, id: i64, base_sequence: i32) -> Result<i64, ErrorCode> {
     let mut builder = BatchBuilder::new(Compression::None).producer(Producer {
         id,
         epoch: 0,

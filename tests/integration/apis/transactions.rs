@@ -1,7 +1,10 @@
 //! Tests transactions that span many partitions, are abandoned, or lose their topic, records or
 //! disk space. Also tests the cluster version that transactions require.
 
+use bytes::Bytes;
+use ottla_base::ids::{ProducerId, Timestamp};
 use ottla_log::disk::mem_disk::MemDisk;
+use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::create_partitions::CreatePartitionsTopic;
 use ottla_protocol::messages::delete_topics::DeleteTopicState;
@@ -9,10 +12,13 @@ use ottla_protocol::messages::produce::PartitionProduceData;
 use ottla_protocol::messages::{
     CreatePartitionsRequest, DeleteTopicsRequest, ListTransactionsRequest,
 };
+use ottla_replica::{AppendWaitResult, SubmitError};
+use ottla_state::transaction_state::Admission;
 
 use crate::apis::kit::{Client, Server, api_versions};
 use crate::apis::levels::{LEVEL, level, update};
 use crate::apis::offsets::delete as delete_records;
+use crate::apis::producers::{new_producer, send};
 use crate::apis::released::first_release;
 use crate::apis::transactions_kit::*;
 
@@ -219,53 +225,61 @@ fn abandoned_transactions_are_aborted_without_affecting_a_concurrent_one() {
 }
 
 #[test]
-fn an_idle_producer_expires_only_if_it_has_no_open_transaction() {
+fn a_short_producer_expiry_lets_no_delayed_batch_or_marker_into_another_transaction() {
     let server = Server::start_with(|config| {
         config.topics.retention_ms = None;
         config.limits.producer_idle_seconds = 1;
     });
     let client = &mut server.connect();
     client.create_topic("t", 1);
-    let (mut open, mut done) = (
-        Producer::start(&server, "open", V2),
-        Producer::start(&server, "done", V1),
-    );
-    open.send("t", "first").unwrap();
-    done.send("t", "aborted").unwrap();
-    done.complete(ABORT);
-    let mut known = || {
-        client
-            .ask(&describe_producers("t", &[0]))
-            .topics
-            .remove(0)
-            .partitions
-            .remove(0)
-            .active_producers
+    let id = server.context().controller.partition("t", 0).unwrap();
+    let replica = server.context().replicas.get(id).unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()
+        .unwrap();
+    let is_refused = |batch: Bytes, admission| {
+        let header = BatchHeader::parse(&batch).unwrap();
+        let outcome = runtime.block_on(async {
+            let mut append = replica.append_as(batch, header, admission).await;
+            append.outcome(None).await
+        });
+        matches!(
+            outcome,
+            AppendWaitResult::Outcome(Err(SubmitError::Refused(_)))
+        )
     };
-    let left = until(&mut known, |known| known.len() < 2);
-    let left: Vec<_> = left
-        .iter()
-        .map(|it| {
-            (
-                it.producer_id,
-                it.last_sequence,
-                it.current_txn_start_offset,
-            )
-        })
-        .collect();
-    assert_eq!(
-        left,
-        [(open.identity.id, 0, 0)],
-        "though it has been idle for longer"
+
+    let mut producer = Producer::start(&server, "p", V1);
+    producer.send("t", "aborted").unwrap();
+    producer.complete(ABORT);
+    let state = replica.transactional_producer(ProducerId(producer.identity.id));
+    let (_, marker) = state.unwrap().last_marker.unwrap();
+    // Once a later producer has expired, the transactional one has been idle for long enough.
+    let later = new_producer(client);
+    send(client, later, 0).unwrap();
+    until(|| send(client, later, 7), Result::is_ok).unwrap();
+
+    let verified_before_marker = Admission::Verified {
+        last_marker: None,
+        starts_at_zero: false,
+    };
+    let refused = is_refused(producer.identity.batch(1, "late"), verified_before_marker);
+    assert_eq!((refused, ends(client, "t")), (true, (4, 4)));
+    let known = client.ask(&describe_producers("t", &[0])).topics.remove(0);
+    let known = &known.partitions[0].active_producers;
+    assert!(
+        known
+            .iter()
+            .any(|it| it.producer_id == producer.identity.id)
     );
-    open.send("t", "second").unwrap();
-    open.complete(COMMIT);
-    until(known, Vec::is_empty);
-    for mut forgotten in [open, done] {
-        forgotten.send("t", "back").unwrap();
-        forgotten.complete(COMMIT);
-    }
-    assert_eq!(read(client, "t", 0), ["first", "second", "back", "back"]);
+    producer.send("t", "next").unwrap();
+    assert!(is_refused(
+        marker.encode(Timestamp(1)),
+        Admission::Marker(marker)
+    ));
+    producer.complete(COMMIT);
+    assert_eq!(read(client, "t", 0), ["v", "v", "next"]);
 }
 
 #[test]

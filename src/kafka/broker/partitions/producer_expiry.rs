@@ -3,6 +3,8 @@
 //! Only the leader detects idle producers, using only its own clock. It proposes a command that
 //! lists each producer with its last batch. Every replica therefore expires the same producers at
 //! the same log entry, and a producer that has written in the meantime is kept.
+//!
+//! A transactional producer is kept for at least [`TRANSACTIONAL_IDLE_MIN`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +12,8 @@ use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, Offset, PartitionId, ProducerId, Term};
 use ottla_controller::handle::ControllerHandle;
-use ottla_replica::ReplicaSet;
+use ottla_coordinator::TRANSACTIONAL_IDLE_MIN;
+use ottla_replica::{Replica, ReplicaSet};
 use ottla_state::broker_config::PRODUCER_EXPIRATION;
 use ottla_state::partition::EXPIRED_MAX;
 use ottla_state::producer_state::{ExpiredProducer, IdleProducerTracker};
@@ -65,11 +68,39 @@ pub(crate) async fn run(
     }
 }
 
+/// One value for a partition's idempotent producers, and one for its transactional producers.
+#[derive(Debug, Default)]
+struct ByKind<T> {
+    idempotent: T,
+    transactional: T,
+}
+
+/// The producers that may expire, each with the offset of its last batch or marker.
+type LastBatches = ByKind<Vec<(ProducerId, Offset)>>;
+
+impl LastBatches {
+    fn of(replica: &Replica) -> Self {
+        let machine = replica.machine().lock();
+        let (transactional, idempotent) = machine
+            .expirable()
+            .into_iter()
+            .partition(|(id, _)| machine.transactions().producer(*id).is_some());
+        Self {
+            idempotent,
+            transactional,
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.idempotent.is_empty() && self.transactional.is_empty()
+    }
+}
+
 /// Tracks how long each producer has been idle.
 #[derive(Debug)]
 struct IdleProducers {
     idle: Duration,
-    watches: BTreeMap<PartitionId, (Term, IdleProducerTracker)>,
+    watches: BTreeMap<PartitionId, (Term, ByKind<IdleProducerTracker>)>,
 }
 
 impl IdleProducers {
@@ -88,7 +119,7 @@ impl IdleProducers {
             tokio::task::coop::consume_budget().await;
             // Work on a copy of the producer list, so that the comparison does not block the
             // leader.
-            let producers = replica.last_batches();
+            let producers = LastBatches::of(&replica);
             if producers.is_empty() {
                 continue;
             }
@@ -125,8 +156,8 @@ impl IdleProducers {
         &mut self,
         id: PartitionId,
         term: Term,
-        watch: Option<(Term, IdleProducerTracker)>,
-        producers: Vec<(ProducerId, Offset)>,
+        watch: Option<(Term, ByKind<IdleProducerTracker>)>,
+        producers: LastBatches,
         now: Duration,
     ) -> Vec<ExpiredProducer> {
         if producers.is_empty() {
@@ -136,7 +167,16 @@ impl IdleProducers {
             .filter(|(watched, _)| *watched == term)
             .map(|(_, watch)| watch)
             .unwrap_or_default();
-        let expired = watch.find_idle(producers, now, self.idle, EXPIRED_MAX);
+        let ByKind {
+            idempotent,
+            transactional,
+        } = &mut watch;
+        let mut expired = idempotent.find_idle(producers.idempotent, now, self.idle, EXPIRED_MAX);
+        let (idle, limit) = (
+            self.idle.max(TRANSACTIONAL_IDLE_MIN),
+            EXPIRED_MAX - expired.len(),
+        );
+        expired.extend(transactional.find_idle(producers.transactional, now, idle, limit));
         self.watches.insert(id, (term, watch));
         expired
     }
@@ -147,6 +187,22 @@ mod tests {
     use ottla_base::ids::{PartitionIndex, TopicId};
 
     use super::*;
+
+    #[test]
+    fn a_transactional_producer_expires_only_after_the_minimum_idle_time() {
+        let (id, second) = (PartitionId::CONTROLLER, Duration::from_secs(1));
+        let mut idle = IdleProducers::new(second);
+        let expired = [Duration::ZERO, second, TRANSACTIONAL_IDLE_MIN].map(|now| {
+            let producers = LastBatches {
+                idempotent: vec![(ProducerId(5), Offset(0))],
+                transactional: vec![(ProducerId(6), Offset(1))],
+            };
+            let watch = idle.watches.remove(&id);
+            let expired = idle.find_expired(id, Term(1), watch, producers, now);
+            Vec::from_iter(expired.iter().map(|it| it.producer.0))
+        });
+        assert_eq!(expired, [vec![], vec![5], vec![5, 6]]);
+    }
 
     #[test]
     fn a_new_term_resets_the_producer_idle_timeout() {
@@ -162,7 +218,10 @@ mod tests {
                 id,
                 Term(term),
                 watch,
-                vec![(ProducerId(5), Offset(last))],
+                LastBatches {
+                    idempotent: vec![(ProducerId(5), Offset(last))],
+                    transactional: Vec::new(),
+                },
                 hour * now,
             );
             found.len()
@@ -185,7 +244,7 @@ mod tests {
         );
         let watch = idle.watches.remove(&id);
         assert!(
-            idle.find_expired(id, Term(2), watch, Vec::new(), hour * 7)
+            idle.find_expired(id, Term(2), watch, LastBatches::default(), hour * 7)
                 .is_empty()
         );
         assert!(

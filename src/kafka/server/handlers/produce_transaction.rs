@@ -2,15 +2,18 @@
 //! (KIP-890, decision 17).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{PartitionId, ProducerIdentity};
+use ottla_coordinator::TRANSACTIONAL_IDLE_MIN;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::produce::PartitionProduceResponse;
 use ottla_protocol::value::Text;
 use ottla_state::transaction_state::{Admission, TransactionalProducer};
 use ottla_state::transactions::{AddPartitions, Partitions};
+use tokio::time::Instant;
 
 use super::coordinator_topics::has_transactions;
 use super::produce_check::failed;
@@ -23,6 +26,9 @@ const ABORTABLE_FROM: i16 = 11;
 /// The first version in which Produce adds partitions to the transaction implicitly, without
 /// AddPartitionsToTxn.
 const V2_FROM: i16 = 12;
+/// How long a verification is valid. The partition must still remember any marker that has ended
+/// the transaction since then, or the batch would open a transaction that nobody ends.
+const VALID_FOR: Duration = Duration::from_secs(TRANSACTIONAL_IDLE_MIN.as_secs() / 3);
 
 /// The transaction verification results for a Produce request. Each partition has either the
 /// condition under which its leader accepts the batch, or an error.
@@ -32,6 +38,7 @@ pub(super) struct TransactionVerification {
     /// The producer of the request's first transactional batch. All transactional batches must have
     /// the same producer.
     producer: Option<ProducerIdentity>,
+    began: Option<Instant>,
     partitions: BTreeMap<PartitionId, Result<Admission, ErrorCode>>,
 }
 
@@ -52,6 +59,7 @@ impl TransactionVerification {
         let mut this = Self {
             has_id: true,
             producer: Some(producer),
+            began: Some(Instant::now()),
             partitions: BTreeMap::new(),
         };
         if !has_transactions(call).await {
@@ -145,6 +153,9 @@ impl TransactionVerification {
             _ if !self.has_id => Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
             Some(producer) if producer != producer_of(header) || !header.has_producer() => {
                 Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)
+            }
+            _ if self.began.is_some_and(|it| it.elapsed() > VALID_FOR) => {
+                Err(ErrorCode::NOT_ENOUGH_REPLICAS)
             }
             _ => self
                 .partitions
