@@ -10,6 +10,7 @@ use ottla_protocol::messages::admin::{PartitionRestore, restore_state, storage_a
 use ottla_protocol::messages::{OttlaStorageRequest, OttlaStorageResponse};
 use ottla_protocol::value::Text;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use crate::storage_status::{checked, explain_version, request};
 
@@ -18,6 +19,8 @@ use crate::storage_status::{checked, explain_version, request};
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 /// The number of partitions requested in each page.
 const PAGE_SIZE: i32 = 2000;
+/// How long to wait for a broker's blocked partitions.
+const BLOCKED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What to restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,17 +125,22 @@ impl Restore {
         })
     }
 
+    fn describe_request(&self) -> OttlaStorageRequest {
+        let mut request = request(storage_action::DESCRIBE_RESTORES);
+        if let Self::Copy { name, .. } = self {
+            request.topic = name.as_str().into();
+        }
+        request
+    }
+
     async fn page(
         &self,
         client: &mut Client,
         after: Option<&PartitionRestore>,
         limit: i32,
     ) -> Result<OttlaStorageResponse, ClientError> {
-        let mut request = request(storage_action::DESCRIBE_RESTORES);
+        let mut request = self.describe_request();
         request.limit = limit;
-        if let Self::Copy { name, .. } = self {
-            request.topic = name.as_str().into();
-        }
         if let Some(last) = after {
             request.cursor_topic = last.topic.clone();
             request.cursor_partition = last.partition_index.saturating_add(1);
@@ -148,6 +156,21 @@ impl Restore {
             finished: count(response.partitions - response.unfinished_partitions),
             total: count(response.partitions),
         })
+    }
+
+    /// Returns the failures that only an operator can fix, unescaped. It ignores attempts from
+    /// before `since`, because the operator may have fixed their cause.
+    pub async fn blockers(&self, client: &mut Client, since: Instant) -> Vec<String> {
+        let brokers = client.brokers().keys();
+        let requests = brokers.map(|id| (*id, self.describe_request())).collect();
+        let age_max = i64::try_from(since.elapsed().as_millis()).unwrap_or(i64::MAX);
+        let responses = client.call_each(requests, BLOCKED_TIMEOUT).await;
+        let blocked = responses.into_iter().filter_map(|it| it.1.ok());
+        blocked
+            .flat_map(|it| it.overdue)
+            .filter(|it| it.overdue_ms < age_max)
+            .map(|it| format!("{}-{}: {}", it.topic, it.partition_index, it.reason))
+            .collect()
     }
 
     /// Returns the outcome of each partition.

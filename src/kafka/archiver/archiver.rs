@@ -10,6 +10,7 @@ use futures::stream::FuturesUnordered;
 use ottla_base::ids::BrokerId;
 use ottla_base::ids::{PartitionId, PartitionIndex, TopicId};
 use ottla_base::sync::Mutex;
+use ottla_bucket::StoreError;
 use ottla_net::BoxFuture;
 use ottla_replica::Replica;
 use ottla_state::archive::ArchiveKind;
@@ -26,7 +27,7 @@ use crate::lease::LeaseCheck;
 use crate::requests::{Operation, Polled, Request, Scope};
 use crate::restorable::Position;
 use crate::schedule::{BACKOFF_MAX, Schedule};
-use crate::status::{ArchiveStatus, Observation, Reports};
+use crate::status::{ArchiveStatus, BlockedPartition, Observation, Reports};
 use crate::{deleted_topics, failed_reads, head_reports, metadata_request, ownership};
 
 /// The backoff of a partition that an operator waits for.
@@ -119,6 +120,13 @@ impl Archiver {
         }
         status.restorable.take_if(|_| environment.is_read_only());
         status
+    }
+
+    /// Returns the partitions that this broker leads and that the store denies access to, or whose
+    /// restore cannot go on. They keep retrying.
+    #[must_use]
+    pub fn blocked_partitions(&self) -> Vec<BlockedPartition> {
+        self.reports.lock().blocked()
     }
 
     fn problems(&self) -> Vec<(&'static str, String)> {
@@ -405,6 +413,13 @@ impl Archiver {
             {
                 running.push(Box::pin(async move {
                     let outcome = job.step(&self.environment, id).await;
+                    let error = outcome.as_ref().err();
+                    let blocker = error.filter(|it| self.needs_operator(id, it));
+                    job.report.blocked = blocker.map(|it| BlockedPartition {
+                        id,
+                        attempted: now,
+                        reason: it.to_string(),
+                    });
                     (id, job, outcome)
                 }));
             }
@@ -428,6 +443,17 @@ impl Archiver {
                 () = sleep_until(next.unwrap_or(now)), if next.is_some() => {}
             }
             tokio::task::coop::consume_budget().await;
+        }
+    }
+
+    fn needs_operator(&self, id: PartitionId, error: &ArchiveError) -> bool {
+        let controller = &self.environment.controller;
+        match error {
+            ArchiveError::Store(StoreError::Denied(_)) => true,
+            ArchiveError::Other(_) => {
+                controller.read(|it| it.storage().pending_restore(id).is_some())
+            }
+            _ => false,
         }
     }
 

@@ -126,6 +126,10 @@ impl Job {
                 return next;
             }
         }
+        if self.report.blocked.is_some() {
+            // A denial in the cache would be reported as a new one.
+            environment.reader.forget_failures();
+        }
         let progress = restore::step(environment, &leader.replica, term, source).await;
         if !leader.replica.is_restoring() && leader.replica.term().is_none() {
             environment.node.renotify_hook(id);

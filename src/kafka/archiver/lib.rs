@@ -51,4 +51,4 @@ pub use ottla_bucket::StoreError;
 pub use ownership::check_owner;
 pub use rewrite::{UNUSED_PRODUCER, fillers, final_fillers};
 pub use settings::Settings;
-pub use status::{ArchiveStatus, OverduePartition};
+pub use status::{ArchiveStatus, BlockedPartition, OverduePartition};

@@ -14,7 +14,7 @@ use ottla_base::ids::{Offset, PartitionId, Term, Timestamp};
 use ottla_bucket::ArchiveView;
 use ottla_bucket::series::Series;
 use ottla_controller::handle::Unavailable;
-use ottla_replica::Replica;
+use ottla_replica::{ReadFailure, Replica};
 use ottla_state::archive::{
     ArchiveCommand, ArchiveKind, Head, LedgerChange, Restoration, RestoreTarget,
 };
@@ -44,6 +44,9 @@ pub(crate) enum RestoreProgress {
 }
 
 /// Takes the next step of a partition's restore, as its leader in `term`.
+///
+/// # Errors
+/// [`ArchiveError::Other`] means that the restore cannot go on until an operator acts.
 pub(crate) async fn step(
     environment: &Environment,
     replica: &Arc<Replica>,
@@ -275,7 +278,11 @@ async fn copy(
     }
 
     let newest = leader.replica.max_timestamp(start, end).await;
-    let newest = newest.map_err(|error| ArchiveError::Other(error.to_string()))?;
+    let newest = newest.map_err(|failure| match failure {
+        ReadFailure::Log(error) => ArchiveError::from(error),
+        ReadFailure::Stopped(error) => error.into(),
+        ReadFailure::Store(error) => error.into(),
+    })?;
     let newest = newest.map_or(-1, |record| record.timestamp.0);
     let (restoration, outcome) = if source.topic == leader.replica.id().topic {
         let config = leader.replica.config();

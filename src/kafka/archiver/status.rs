@@ -27,6 +27,17 @@ pub struct OverduePartition {
     pub reason: String,
 }
 
+/// A partition whose last step has failed in a way that only an operator can fix.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BlockedPartition {
+    /// The partition.
+    pub id: PartitionId,
+    /// When the step began. The cause may have been fixed since.
+    pub attempted: Instant,
+    /// The error.
+    pub reason: String,
+}
+
 /// The state of this broker's use of the object store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveStatus {
@@ -78,6 +89,8 @@ pub(crate) struct PartitionReport {
     pub(crate) damage: Option<String>,
     /// Why the last verification or repair has failed.
     pub(crate) upkeep_failure: Option<String>,
+    /// Implies `due`.
+    pub(crate) blocked: Option<BlockedPartition>,
 }
 
 /// How much of a partition its head contains.
@@ -172,6 +185,11 @@ impl Reports {
                 .map(|it| (*id, it.clone()))
         });
         findings.take(NAMED_MAX).collect()
+    }
+
+    pub(crate) fn blocked(&self) -> Vec<BlockedPartition> {
+        let reports = self.troubled.iter().map(|id| &self.reports[id]);
+        reports.filter_map(|it| it.blocked.clone()).collect()
     }
 
     /// Returns the status. A change may stay unsaved for `allowed`.

@@ -161,11 +161,11 @@ impl Root {
     }
 
     fn failure(&self, action: &str, error: &io::Error) -> StoreError {
-        let advice = match error.kind() {
-            ErrorKind::PermissionDenied => ": give the broker's user access to storage.url",
-            _ => "",
-        };
-        let why = format!("cannot {action} {}: {error}{advice}", self.url);
+        let why = format!("cannot {action} {}: {error}", self.url);
+        if error.kind() == ErrorKind::PermissionDenied {
+            let advice = "give the broker's user access to everything under storage.url";
+            return StoreError::Denied(format!("{why}: {advice}"));
+        }
         self.check_exists()
             .err()
             .unwrap_or(StoreError::Unavailable(why))
@@ -246,7 +246,7 @@ impl Root {
     }
 
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError> {
-        let failure = |error: io::Error| self.failure("read", &error);
+        let failure = |error: io::Error| self.failure(&format!("read object {name} in"), &error);
         let mut file = match File::open(self.path_of(name)?) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 self.check_exists()?;
@@ -268,7 +268,7 @@ impl Root {
     fn list(&self, directory: &str, after: &str, limit: usize) -> Result<Vec<Listed>, StoreError> {
         let mut objects = Vec::new();
         walk(&self.path_of(directory)?, "", after, limit, &mut objects)
-            .map_err(|error| self.failure("list", &error))?;
+            .map_err(|error| self.failure(&format!("list {directory} in"), &error))?;
         self.check_exists()?;
         Ok(objects)
     }

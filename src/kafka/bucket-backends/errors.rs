@@ -93,6 +93,11 @@ impl Failure {
         )
     }
 
+    pub(crate) fn is_denied(&self) -> bool {
+        matches!(self.status, Some(401 | 403))
+            || matches!(self.code.as_deref(), Some("ExpiredToken" | "InvalidToken"))
+    }
+
     /// Returns whether a conditional PUT met a concurrent request, which may yet fail.
     pub(crate) fn is_concurrent_write(&self) -> bool {
         matches!(
@@ -173,7 +178,7 @@ impl Failure {
     }
 
     /// Describes the failure of `action`, such as "read", on the store at `location`.
-    pub(crate) fn unavailable(&self, action: &str, location: &str) -> StoreError {
+    pub(crate) fn to_error(&self, action: &str, location: &str) -> StoreError {
         let detail = match (self.status, &self.code) {
             (Some(status), Some(code)) => format!("HTTP {status} {code}"),
             (Some(status), None) => format!("HTTP {status}"),
@@ -183,7 +188,11 @@ impl Failure {
         let advice = self
             .upload_settings_advice()
             .unwrap_or_else(|| self.advice());
-        StoreError::Unavailable(format!("cannot {action} {location} ({detail}): {advice}"))
+        let why = format!("cannot {action} {location} ({detail}): {advice}");
+        match self.is_denied() {
+            true => StoreError::Denied(why),
+            false => StoreError::Unavailable(why),
+        }
     }
 }
 

@@ -77,7 +77,7 @@ impl Prefix {
                 {
                     StoreError::Exists(name)
                 }
-                _ => failure.unavailable("write to", &self.url),
+                _ => failure.to_error("write to", &self.url),
             }
         })
     }
@@ -95,12 +95,16 @@ impl Prefix {
                 return match error {
                     _ if failure.status == Some(RANGE_NOT_SATISFIABLE) => Ok(Bytes::new()),
                     _ if failure.is_offline() => Err(StoreError::Offline(
-                        failure.unavailable("read", &self.url).to_string(),
+                        failure.to_error("read", &self.url).to_string(),
                     )),
                     Error::NotFound { .. } if !failure.is_missing_bucket() => {
                         Err(StoreError::NotFound(name))
                     }
-                    _ => Err(failure.unavailable("read", &self.url)),
+                    // A policy or an owner may apply to this object alone.
+                    _ if failure.is_denied() => {
+                        Err(failure.to_error(&format!("read object {name} in"), &self.url))
+                    }
+                    _ => Err(failure.to_error("read", &self.url)),
                 };
             }
         };
@@ -111,8 +115,7 @@ impl Prefix {
         let mut bytes = Vec::with_capacity(length);
         let mut body = response.into_stream();
         while let Some(piece) = body.next().await {
-            let piece =
-                piece.map_err(|error| Failure::of(&error).unavailable("read", &self.url))?;
+            let piece = piece.map_err(|error| Failure::of(&error).to_error("read", &self.url))?;
             if piece.len() > length - bytes.len() {
                 return Err(StoreError::Corrupt(name));
             }
@@ -139,7 +142,7 @@ impl Prefix {
         loop {
             let request = self.client.list_paginated(Some(&prefix), options.clone());
             let page = request.await;
-            let page = page.map_err(|error| Failure::of(&error).unavailable("list", &self.url))?;
+            let page = page.map_err(|error| Failure::of(&error).to_error("list", &self.url))?;
             for object in page.result.objects {
                 let path = String::from(object.location);
                 // Some servers ignore the offset.
@@ -167,7 +170,7 @@ impl Prefix {
             let Err(error) = outcome else { continue };
             let failure = Failure::of(&error);
             if !matches!(error, Error::NotFound { .. }) || failure.is_missing_bucket() {
-                return Err(failure.unavailable("delete from", &self.url));
+                return Err(failure.to_error("delete from", &self.url));
             }
         }
         Ok(())

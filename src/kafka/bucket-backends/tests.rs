@@ -242,8 +242,10 @@ async fn a_refusal_names_the_config_key_and_omits_the_response_body() {
         (503, "SlowDown", "throttling"),
     ] {
         let outcome = get_with_response(&error_response(status, code)).await;
-        let Err(StoreError::Unavailable(why)) = outcome else {
-            panic!("{code}: {outcome:?}");
+        let why = match (status, outcome) {
+            (403, Err(StoreError::Denied(why))) if why.contains("object a/b") => why,
+            (..403 | 404.., Err(StoreError::Unavailable(why))) => why,
+            (_, outcome) => panic!("{code}: {outcome:?}"),
         };
         assert!(
             why.contains(key) && !why.contains(SECRET) && !why.contains('\n'),

@@ -33,6 +33,8 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) const CORRUPT_READ_ATTEMPTS: u32 = 3;
 /// The first pause between the attempts of [`Bucket::retrying`]. It doubles each time.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// A denial is seldom temporary, so its attempts end after this pause.
+const DENIED_PAUSE_MAX: Duration = Duration::from_millis(400);
 /// No further attempt is made after the second one, once this time has passed.
 const RETRY_PERIOD: Duration = Duration::from_secs(10);
 
@@ -161,6 +163,7 @@ impl Bucket {
             let may_retry = || pause == RETRY_PAUSE || started.elapsed() < RETRY_PERIOD;
             match attempt().await {
                 Err(StoreError::Unavailable(_)) if self.retries && may_retry() => {}
+                Err(StoreError::Denied(_)) if self.retries && pause <= DENIED_PAUSE_MAX => {}
                 outcome => return outcome,
             }
             tokio::time::sleep(pause).await;
@@ -182,7 +185,7 @@ impl Bucket {
             let why = format!("{location} did not respond within {seconds} s");
             Err(StoreError::Unavailable(why))
         });
-        if let Err(StoreError::Unavailable(_)) = &outcome {
+        if let Err(StoreError::Unavailable(_) | StoreError::Denied(_)) = &outcome {
             self.state.lock().stats.failures += 1;
         }
         outcome

@@ -30,7 +30,7 @@ use crate::object_store::StoreError;
 const UNAVAILABLE_AFTER: Duration = Duration::from_secs(30);
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
-/// A missing or corrupt object is requested this often, in case the transfer was at fault.
+/// A missing, corrupt or denied object is requested this often, in case the failure was temporary.
 const BAD_OBJECT_ATTEMPTS: u32 = 3;
 /// Pages and footers get this fraction of the memory, so that chunks never displace them.
 const INDEX_SHARE: u64 = 8;
@@ -248,7 +248,7 @@ impl Cache {
         loop {
             let kind = part.kind;
             let decode = move |bytes| Item::decode(kind, bytes);
-            let error = match self.download(bucket, part, decode).await {
+            let mut error = match self.download(bucket, part, decode).await {
                 Ok(item) => return Ok(item),
                 Err(error) => error,
             };
@@ -257,8 +257,10 @@ impl Cache {
                     name: page_copy(&part.name).into(),
                     ..part.clone()
                 };
-                if let Ok(item) = self.download(bucket, &copy, decode).await {
-                    return Ok(item);
+                match self.download(bucket, &copy, decode).await {
+                    Ok(item) => return Ok(item),
+                    Err(denied @ StoreError::Denied(_)) => error = denied,
+                    Err(_) => {}
                 }
             }
             bad_attempts += u32::from(!matches!(error, StoreError::Unavailable(_)));

@@ -20,6 +20,9 @@ pub enum StoreError {
     /// The object is in an archive class, or its encryption key is disabled or deleted.
     #[error("{0}")]
     Offline(String),
+    /// The credentials are rejected or lack a permission. The object may well be intact.
+    #[error("{0}")]
+    Denied(String),
     /// The store is unreachable or refuses the request. A failed write may still take effect.
     #[error("{0}")]
     Unavailable(String),

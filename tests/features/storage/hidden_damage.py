@@ -119,6 +119,21 @@ def lost_encryption_key(case: Case) -> None:
     new.check()
 
 
+def denied_object(case: Case) -> None:
+    """A denial is no loss. The command fails, and the restore finishes once access is granted."""
+    denied: list[str] = []
+    endpoint = use_archive_class(case, denied, (403, "AccessDenied"))
+    old = case.lost()
+    denied.append(old.archive(TABLE).records[1].name)
+    new = case.empty(old, storage_endpoint=endpoint)
+    for options in (("--take-over",), (), ("--accept-loss",)):
+        refusal = failure(new.bootstrap, "cluster", "restore", *options)
+        expect_in(refusal, Path(denied[0]).name, "access is denied")
+    denied.clear()
+    ottla(new.bootstrap, "cluster", "restore")
+    new.check()
+
+
 def missing_newest_metadata(case: Case) -> None:
     old, backups = case.backed_up(**NO_PERIODIC_BACKUP), f"{case.prefix.name}/cluster/"
     before = set(case.store.names(backups))
@@ -165,6 +180,7 @@ CASES = (
     archived_backup,
     archived_large_object,
     lost_encryption_key,
+    denied_object,
     missing_newest_metadata,
     missing_newest_head,
     missing_owner,

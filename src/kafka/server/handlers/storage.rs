@@ -5,7 +5,7 @@ mod response;
 
 use ottla_archiver::restore_request::{ClusterRestore, RestoreOptions, restore_cluster};
 use ottla_archiver::topic_copy::{CopyRequest, copy_topic, find_source};
-use ottla_archiver::{ArchiveError, StoreError, check_owner};
+use ottla_archiver::{ArchiveError, BlockedPartition, StoreError, check_owner};
 use ottla_base::ids::{PartitionId, PartitionIndex, Timestamp};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::admin::{
@@ -23,6 +23,8 @@ use crate::call::Call;
 
 /// The maximum number of partitions in a page of restores, which is read under the controller lock.
 const PAGE_SIZE_MAX: usize = 2000;
+/// The number of blocked partitions that a response names.
+const BLOCKED_MAX: usize = 20;
 
 /// Handles one OttlaStorage request.
 pub async fn handle(call: &Call, request: OttlaStorageRequest) -> OttlaStorageResponse {
@@ -287,7 +289,12 @@ fn describe_restores(call: &Call, request: &OttlaStorageRequest) -> Outcome {
         call.check_topic(Operation::Describe, copy)
             .map_err(denied)?;
     }
-    call.context.controller.read(|controller| {
+    let blocked = call.context.archive.blocked_partitions();
+    let overdue = call
+        .context
+        .controller
+        .read(|it| describe_blocked(it, copy, blocked));
+    let page = call.context.controller.read(|controller| {
         if copy.is_empty() {
             return Ok(with_losses(
                 controller,
@@ -308,7 +315,38 @@ fn describe_restores(call: &Call, request: &OttlaStorageRequest) -> Outcome {
                 request,
             ),
         ))
-    })
+    });
+    page.map(|page| OttlaStorageResponse { overdue, ..page })
+}
+
+/// Describes the `blocked` partitions that hold up `copy`, or the cluster's restore if it is empty.
+fn describe_blocked(
+    controller: &ClusterMetadata,
+    copy: &str,
+    mut blocked: Vec<BlockedPartition>,
+) -> Vec<OverdueUpload> {
+    let (storage, copy) = (controller.storage(), controller.topic(copy).map(|it| it.id));
+    blocked.retain(|BlockedPartition { id, .. }| {
+        let topic = copy.unwrap_or(id.topic);
+        let source = storage.pending_restore(PartitionId { topic, ..*id });
+        source.is_some_and(|source| match copy {
+            // A copy waits for its source's uploads.
+            Some(_) => id.topic == topic || (source.flushes && id.topic == source.topic),
+            None => source.topic == topic,
+        })
+    });
+    blocked.sort_unstable_by_key(|it| std::cmp::Reverse(it.attempted));
+    let describe = |it: BlockedPartition| {
+        Some(OverdueUpload {
+            topic: controller.topic_by_id(it.id.topic)?.name.as_str().into(),
+            partition_index: it.id.partition.0,
+            pending_bytes: 0,
+            overdue_ms: millis(it.attempted.elapsed()),
+            reason: it.reason.into(),
+        })
+    };
+    let latest = blocked.into_iter().take(BLOCKED_MAX);
+    latest.filter_map(describe).collect()
 }
 
 fn describe_cluster_restore(

@@ -134,6 +134,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     if args.take_over {
         notice!("ottla: a take-over waits until the previous owner has stopped writing");
     }
+    let started = Instant::now();
     let start = restore
         .start(&mut client, args.backup, args.accept_loss, print_progress)
         .await?;
@@ -146,7 +147,8 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             "to resume after an interruption, pass --backup '{time}'"
         ));
     }
-    let report = wait(&mut client, &restore).await.inspect_err(|failure| {
+    let report = wait(&mut client, &restore, started).await;
+    let report = report.inspect_err(|failure| {
         let is_cluster = matches!(restore, Restore::Cluster { .. });
         if is_cluster && failure.is_unauthorized() {
             notice!(
@@ -223,8 +225,12 @@ async fn skip_lost_offsets(client: &mut Client, topics: &BTreeSet<String>) -> Re
     check_problems(what, &problems)
 }
 
-/// Waits until every partition is restored. Continues after retriable errors.
-async fn wait(client: &mut Client, restore: &Restore) -> Result<RestoreReport, Failure> {
+/// Waits until every partition is restored, or one is blocked. Continues after retriable errors.
+async fn wait(
+    client: &mut Client,
+    restore: &Restore,
+    started: Instant,
+) -> Result<RestoreReport, Failure> {
     let (mut printed_at, mut watcher) = (Instant::now(), ProblemWatcher::default());
     loop {
         let progress = match restore.progress(client).await {
@@ -234,6 +240,8 @@ async fn wait(client: &mut Client, restore: &Restore) -> Result<RestoreReport, F
             Err(error) if !error.is_unreachable() => return Err(error.into()),
             progress => progress,
         };
+        let what = "the restore is blocked; fix the cause, and run the command again";
+        check_problems(what, &restore.blockers(client, started).await)?;
         if printed_at.elapsed() >= PROGRESS_INTERVAL {
             match progress {
                 Ok(RestoreProgress { finished, total }) => {
