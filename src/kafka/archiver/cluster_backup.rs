@@ -88,10 +88,10 @@ pub async fn backup_times(bucket: &Bucket) -> Result<Vec<i64>, StoreError> {
     Ok(stored.iter().filter_map(|it| it.time).collect())
 }
 
-/// Reads the backup that was the newest at the time `as_of`, or is now.
+/// Reads the newest backup, or the nearest one to the time `as_of`, which may not be of that time.
 ///
 /// # Errors
-/// Fails if the store does, if it has no such backup, or if that is from a newer release.
+/// Fails if the store does, if it has no backup, or if that is from a newer release.
 pub async fn read_backup(
     environment: &Environment,
     as_of: Option<i64>,
@@ -120,54 +120,13 @@ pub async fn read_backup(
     let path = Series::backups().path(name);
     let mut backup = decoded
         .map_err(|why| ArchiveError::Other(format!("the backup {path} in {location} {why}")))?;
-    if let Some(as_of) = as_of
-        && (backup.time.0 > as_of
-            || !backup.metadata.has_restore_points()
-            || was_superseded(environment, bucket, name, as_of).await?)
-    {
-        let why =
-            format!("{location} keeps no backup of that time: see `ottla cluster backup --list`");
-        return Err(ArchiveError::Other(why));
-    }
-    backup.damage = selection
-        .damage
-        .map(|it| format!("{it}, so an older backup of the metadata is used"));
+    backup.damage = selection.damage.as_ref().map(older_backup_used);
     Ok(backup)
 }
 
-/// Returns whether a later generation had a backup at the time `as_of`. That backup may have
-/// expired, while `selected` stays as an unknown object.
-async fn was_superseded(
-    environment: &Environment,
-    bucket: &Bucket,
-    selected: Revision,
-    as_of: i64,
-) -> Result<bool, ArchiveError> {
-    let generation = selected.generation.saturating_add(1);
-    let later = Series::backups()
-        .list(
-            bucket,
-            Some(Revision {
-                generation,
-                ..Revision::default()
-            }),
-        )
-        .await?;
-    for stored in later {
-        if let Some(body) = StoreError::unless_bad(stored.read(bucket).await)? {
-            let read = move || {
-                decode(stored.revision, &body)
-                    .ok()?
-                    .metadata
-                    .storage()
-                    .history()
-                    .first_backup_at
-            };
-            let first = on_bulk_lane(&environment.disk, BulkLane::Archive, read).await?;
-            return Ok(first.is_some_and(|first| first <= as_of));
-        }
-    }
-    Ok(false)
+/// Describes the use of an older backup in the place of a damaged one.
+pub(crate) fn older_backup_used(damage: &StoreError) -> String {
+    format!("{damage}, so an older backup of the metadata is used")
 }
 
 /// Returns the object for a `snapshot` of the controller.
@@ -181,7 +140,7 @@ pub(crate) fn encode(time: Timestamp, from_file: &Values, snapshot: &[u8]) -> By
     envelope::seal(&body.finish())
 }
 
-fn decode(name: Revision, body: &[u8]) -> Result<Backup, &'static str> {
+pub(crate) fn decode(name: Revision, body: &[u8]) -> Result<Backup, &'static str> {
     const CORRUPT: &str = "is truncated or altered: put back an intact copy, for example from the \
                            bucket's object versions";
     const NEWER: &str = "was written by a newer release of Ottla: restore it with that release";

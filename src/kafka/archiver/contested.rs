@@ -91,16 +91,19 @@ pub(crate) fn spare_deleted_topics(
         .collect()
 }
 
-/// Describes a topic whose records were backed up after `backup`, the newest, which lacks the topic.
+/// Describes a topic whose records were backed up by the time `as_of` and after `backup`, the newest,
+/// which lacks the topic.
 pub(crate) async fn find_later_topic(
     bucket: &Bucket,
     backup: &Backup,
+    as_of: Option<i64>,
 ) -> Result<Option<String>, StoreError> {
     let names = bucket.subdirectories(TOPICS).await?;
     let mut topics: Vec<_> = names.iter().filter_map(|it| TopicId::parse(it)).collect();
     topics.retain(|id| !is_known(&backup.metadata, *id));
     for id in stored_partitions(bucket, topics).await? {
-        let newest = Series::heads(id).list(bucket, None).await?.pop();
+        let mut heads = Series::heads(id).list(bucket, None).await?.into_iter();
+        let newest = heads.rfind(|it| as_of.is_none() || it.time <= as_of);
         if newest.is_some_and(|it| {
             it.revision.generation >= backup.name.generation && it.time > Some(backup.time.0)
         }) && newest_head(bucket, id)

@@ -33,6 +33,7 @@ mod replay_check;
 pub mod requests;
 mod restorable;
 mod restore;
+mod restore_point;
 pub mod restore_request;
 mod retention;
 mod rewrite;

@@ -13,13 +13,14 @@ use ottla_log::disk::BulkLane;
 use ottla_state::metadata::storage::{HistoryChange, StorageChange, TopicChange};
 use ottla_state::metadata::{ClusterMetadata, ControllerError, Record, Resource, Topic};
 
-use crate::cluster_backup::{Backup, newest_name, read_backup, sync_claim};
+use crate::cluster_backup::{Backup, newest_name, sync_claim};
 use crate::contested::{find_later_topic, left_by_restore, mark};
 use crate::environment::Environment;
 use crate::error::{ArchiveError, refused};
 use crate::inspection::{find_losses, plans, refuse_losses};
 use crate::ownership::check_owner;
 use crate::replay_check::find_corruption;
+use crate::restore_point::{read_restore_point, restored_as_of};
 use crate::take_over::{change_owner, check_may_own, fence};
 
 /// The size from which plans continue in another entry.
@@ -135,13 +136,7 @@ pub async fn restore_cluster(
     });
     let (owner, newest) = (bucket.read_owner().await?, newest_name(bucket).await?);
 
-    let is_other_time = |it: &ClusterMetadata| {
-        let mut restored = it
-            .storage()
-            .restores()
-            .filter(|(id, it)| it.source.topic == *id);
-        restored.find_map(|(id, _)| it.storage().history().plan(id)?.as_of) != as_of
-    };
+    let is_other_time = |it: &ClusterMetadata| restored_as_of(it) != as_of;
     if as_of.is_some() && !is_empty && !is_restoring && environment.controller.read(is_other_time) {
         return refused(
             "this cluster has topics, so it cannot go back to that backup: use a new cluster, or \
@@ -227,9 +222,12 @@ async fn read_source(
     bucket: &Bucket,
     as_of: Option<i64>,
 ) -> Result<Backup, ArchiveError> {
-    let mut backup = read_backup(environment, as_of).await?;
-    if as_of.is_none() && backup.damage.is_none() && backup.metadata.has_restore_points() {
-        backup.damage = find_later_topic(bucket, &backup).await?;
+    let mut backup = read_restore_point(environment, as_of).await?;
+    if backup.damage.is_none()
+        && backup.metadata.has_restore_points()
+        && (as_of.is_none() || newest_name(bucket).await? == Some(backup.name))
+    {
+        backup.damage = find_later_topic(bucket, &backup, as_of).await?;
     }
     Ok(backup)
 }

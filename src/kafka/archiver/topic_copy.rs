@@ -11,10 +11,10 @@ use ottla_state::metadata::{ClusterMetadata, Topic};
 use ottla_state::topic_config::tiering::COPY_DISABLE;
 use ottla_state::topic_config::{TopicConfig, Values};
 
-use crate::cluster_backup::read_backup;
 use crate::environment::{Environment, has_archive, is_uploaded};
 use crate::error::{ArchiveError, refused};
 use crate::inspection::{find_losses, plan_of, plan_of_deleted, refuse_losses};
+use crate::restore_point::read_restore_point;
 use crate::restore_request::{live_brokers, prepare, random_start};
 
 /// What to copy.
@@ -160,7 +160,7 @@ pub async fn find_source(
         }
     }
 
-    let backup = read_backup(environment, request.as_of).await?;
+    let backup = read_restore_point(environment, request.as_of).await?;
     let is_deleted_now = |id| {
         controller.read(|it| match it.topic_by_id(id) {
             Some(_) => Some(false),
