@@ -45,6 +45,8 @@ pub enum StorageOperation {
         /// Whether to permanently skip the offsets that exist nowhere.
         accepts_loss: bool,
     },
+    /// Reports the tiered offsets that are neither local nor in the store. Only for the records.
+    FindLostRecords,
     /// Deletes what `storage.keep_deleted` keeps.
     EraseDeleted {
         /// Whether to only report the objects.
@@ -124,7 +126,7 @@ impl StorageOperation {
     fn what(self, scope: i8) -> String {
         let verb = match self {
             Self::BackUp => "backing up the",
-            Self::Verify { .. } => "verifying the",
+            Self::Verify { .. } | Self::FindLostRecords => "verifying the",
             Self::EraseDeleted { .. } => "searching for deleted objects of the",
             Self::EraseUnknown { .. } => "searching for unknown objects among the",
         };
@@ -148,6 +150,10 @@ impl StorageOperation {
             } => OttlaStorageRequest {
                 is_deep,
                 accepts_loss,
+                ..request(storage_action::VERIFY)
+            },
+            Self::FindLostRecords => OttlaStorageRequest {
+                is_dry_run: true,
                 ..request(storage_action::VERIFY)
             },
             Self::EraseDeleted { is_dry_run } => erase(storage_action::ERASE_DELETED, is_dry_run),
@@ -179,7 +185,10 @@ impl StorageOperation {
         if scope == storage_scope::METADATA {
             return PartitionSet::from([("".into(), 0)]);
         }
-        let needs_backup = matches!(self, Self::BackUp | Self::Verify { .. });
+        let needs_backup = matches!(
+            self,
+            Self::BackUp | Self::Verify { .. } | Self::FindLostRecords
+        );
         topics
             .iter()
             .filter(|it| (it.name == OFFSETS_TOPIC) == (scope == storage_scope::OFFSETS))

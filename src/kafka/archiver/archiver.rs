@@ -243,7 +243,7 @@ impl Archiver {
             Operation::Verify {
                 accepts_loss: false,
                 ..
-            }
+            } | Operation::FindLostRecords
         );
         if !only_reads
             && environment.is_read_only()

@@ -3,7 +3,7 @@
 use ottla_base::ids::Offset;
 use ottla_controller::handle::Unavailable;
 use ottla_state::archive::{ArchiveCommand, ArchiveKind, ArchiveState, LedgerCommand, OffsetSet};
-use ottla_state::metadata::storage::{HistoryChange, RestorePlan, TopicChange};
+use ottla_state::metadata::storage::{HistoryChange, Loss, RestorePlan, TopicChange};
 use tokio::time::Instant;
 
 use crate::error::{ArchiveError, refused};
@@ -111,9 +111,12 @@ impl PartitionRequest {
                     "this cluster has not claimed its prefix: see `ottla cluster storage`",
                 );
             }
+            (Stage::Start, Operation::FindLostRecords) if state.kind() != ArchiveKind::Tiered => {
+                return Ok(Advance::Finished(Outcome::default()));
+            }
             (Stage::Start, _) if !has_archive => Stage::Done,
             (Stage::Start, Operation::BackUp) => Stage::Stable(facts.high_watermark),
-            (Stage::Start, Operation::Verify { .. }) => Stage::Verify,
+            (Stage::Start, Operation::Verify { .. } | Operation::FindLostRecords) => Stage::Verify,
             (Stage::Stable(_) | Stage::Uploaded(_), _) if !uploads => Stage::Verify,
             // A transaction is restored only with its marker.
             (Stage::Stable(end), _) if facts.last_stable >= end => {
@@ -141,6 +144,9 @@ impl PartitionRequest {
                     from if from < end => Stage::VerifyDeeply { from, end },
                     _ => Stage::Repaired,
                 }
+            }
+            (Stage::Repaired, Operation::FindLostRecords) => {
+                return Ok(Advance::Finished(lost_records(leader, condition)));
             }
             (
                 Stage::Repaired,
@@ -297,6 +303,16 @@ impl PartitionRequest {
         }
         Ok(Stage::Done)
     }
+}
+
+/// Reports the damage that the leader could not repair, even as the prefix's owner.
+fn lost_records(leader: &Leader<'_>, condition: &Condition) -> Outcome {
+    let mut loss = Loss {
+        offsets: condition.damage.all(),
+        ..Loss::default()
+    };
+    loss.offsets.remove(leader.first_local()..i64::MAX);
+    loss.describe().map(Outcome::failed).unwrap_or_default()
 }
 
 fn is_published(state: &ArchiveState, revision: u64) -> bool {

@@ -29,6 +29,8 @@ pub enum Operation {
         /// Whether offsets that cannot be repaired are skipped from now on.
         accepts_loss: bool,
     },
+    /// Reports the tiered offsets that are neither local nor in the store. Changes no object.
+    FindLostRecords,
     /// Deletes objects at once.
     Erase {
         /// Whether those are the unknown ones, instead of those that `storage.keep_deleted` keeps.

@@ -195,7 +195,8 @@ def erased_after_drill(case: Case) -> None:
     trim(old, old.archive(EVENTS).records[0].end)
     back_up(old.bootstrap)
     erase(old.bootstrap, "--deleted")
-    expect_in(failure(drill.bootstrap, "cluster", "restore", "--take-over"), f"{EVENTS}-0: offsets")
+    expect_refused(drill, f"{EVENTS}-0: offsets")
+    drill.take_over("--accept-loss")
 
 
 def deleted_after_drill(case: Case) -> None:
@@ -214,7 +215,7 @@ def corrupt_after_drill(case: Case) -> None:
     case.store.flip(span.name, 80)
     ottla(drill.bootstrap, "cluster", "restore")
     expect_in(failure(drill.bootstrap, "cluster", "verify", "--deep"), offsets(span))
-    expect_in(failure(drill.bootstrap, "cluster", "restore", "--take-over"), offsets(span))
+    expect_refused(drill, offsets(span))
 
 
 CASES = (

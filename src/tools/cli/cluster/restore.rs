@@ -16,6 +16,7 @@ use ottla_cli_common::times::format_time;
 use ottla_cli_common::{notice, value};
 use ottla_client::Client;
 use ottla_config::lenient;
+use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::admin::{restore_state, storage_scope};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -131,6 +132,9 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         return reviewed.finish_dry_run(args.format, false);
     }
 
+    if args.take_over && !args.accept_loss {
+        check_restored_records(&mut client, &restore).await?;
+    }
     if args.take_over {
         notice!("ottla: a take-over waits until the previous owner has stopped writing");
     }
@@ -160,7 +164,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut problems = [start.problems, report.problems()].concat();
     let mut incomplete =
         BTreeSet::from_iter(report.incomplete_topics().into_iter().map(str::to_owned));
-    // Since a drill, the previous owner may have deleted tiered records that this cluster serves.
+    // The previous owner may have deleted tiered records until it was fenced.
     if args.take_over && !start.is_new && !report.partitions.is_empty() {
         let verify = StorageOperation::Verify {
             is_deep: false,
@@ -196,6 +200,29 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         skip_lost_offsets(&mut client, &incomplete).await?;
     }
     printed
+}
+
+/// Fails if the store has lost tiered records that a drill serves. Only the partitions' leaders know
+/// their objects, which the owner's newest heads may no longer list.
+async fn check_restored_records(client: &mut Client, restore: &Restore) -> Result<(), Failure> {
+    let RestoreProgress { finished, total } = restore.progress(client).await?;
+    if total == 0 || finished < total {
+        return Ok(());
+    }
+    if let Ownership::Owned | Ownership::Unclaimed | Ownership::Fenced { owner: None, .. } =
+        fetch_ownership(client).await
+    {
+        return Ok(());
+    }
+    let search = StorageOperation::FindLostRecords;
+    let found = search.run(client, None, &[storage_scope::RECORDS], print_progress);
+    let problems = match found.await {
+        Err(error) if error.code() == Some(ErrorCode::UNSUPPORTED_VERSION) => Vec::new(),
+        found => found?.problems(),
+    };
+    let what = "the tiered records of this cluster are incomplete, so nothing was changed; take \
+                over on a new cluster, put the objects back, or add --accept-loss";
+    check_problems(what, &problems)
 }
 
 /// Skips the offsets that the store lacks, at which consumers would otherwise be stuck.

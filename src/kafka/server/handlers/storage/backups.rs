@@ -117,6 +117,9 @@ pub(super) fn poll(call: &Call, request: &OttlaStorageRequest) -> Outcome {
     };
     let (operation, change) = match request.action {
         storage_action::BACK_UP => (requests::Operation::BackUp, None),
+        storage_action::VERIFY if request.is_dry_run && scope == Scope::Records => {
+            (requests::Operation::FindLostRecords, None)
+        }
         storage_action::VERIFY => {
             let (is_deep, accepts_loss) = (request.is_deep, request.accepts_loss);
             (
