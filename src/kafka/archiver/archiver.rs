@@ -358,6 +358,7 @@ impl Archiver {
                     ownership::record_directories(environment),
                     self.backups.run(environment),
                     head_reports::run(environment),
+                    head_reports::record_periodically(environment),
                     failed_reads::report(environment),
                     metadata_request::run(environment, &self.backups, &self.metadata_requested),
                     deleted_topics::run(environment),

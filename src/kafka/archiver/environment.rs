@@ -73,6 +73,8 @@ pub struct Shared {
     pub(crate) replay_check: Mutex<Option<ReplayCheck>>,
     pub(crate) unreported_heads: Mutex<BTreeMap<PartitionId, HeadReport>>,
     pub(crate) heads_changed: Notify,
+    /// The newest heads that the controller has not recorded. Nothing waits for these.
+    pub(crate) unrecorded_heads: Mutex<BTreeMap<PartitionId, Revision>>,
     pub(crate) pacing: Pacing,
     pub(crate) upload_queue: Semaphore,
 }
@@ -90,6 +92,7 @@ impl Shared {
             replay_check: Mutex::default(),
             unreported_heads: Mutex::default(),
             heads_changed: Notify::new(),
+            unrecorded_heads: Mutex::default(),
             pacing: Pacing::new(),
             upload_queue: Semaphore::new(QUEUED_UPLOADS),
         }

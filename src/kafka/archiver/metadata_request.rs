@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use ottla_base::ids::{PartitionId, Term, TopicId};
 use ottla_base::printable::shown;
+use ottla_bucket::StoreError;
 use ottla_bucket::names::{TOPICS, partition_directory, topic_directory};
+use ottla_bucket::series::Series;
 use ottla_controller::handle::Unavailable;
 use ottla_state::metadata::Record;
 use ottla_state::metadata::storage::{HistoryChange, RestorePlan, StorageChange, TopicChange};
@@ -13,7 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use crate::backup_writer::BackupWriter;
-use crate::cluster_backup::{leader_term, leads_in, read_backup, retry_pause};
+use crate::cluster_backup::{leader_term, leads_in, older_backup_used, read_backup, retry_pause};
 use crate::deleted_topics::{empty_directory, unknown_partitions};
 use crate::environment::{Environment, has_archive};
 use crate::error::ArchiveError;
@@ -54,7 +56,7 @@ async fn serve(
 ) -> Result<Outcome, ArchiveError> {
     let (bucket, mut outcome) = (environment.bucket()?, Outcome::default());
     if matches!(request.operation, Operation::Verify { .. }) && environment.is_read_only() {
-        outcome.problem = read_backup(environment, None).await?.damage;
+        outcome.problem = check_owners_backup(environment).await?;
         return Ok(outcome);
     }
     // The result must not rest on an ownership check from before the request.
@@ -128,6 +130,19 @@ async fn serve(
         erase_unknown_partitions(environment, topic, deletes_in, &mut outcome).await?;
     }
     Ok(outcome)
+}
+
+/// Describes what is wrong with the newest backup, in a cluster that cannot write one.
+async fn check_owners_backup(environment: &Environment) -> Result<Option<String>, ArchiveError> {
+    let newest = read_backup(environment, None).await?;
+    // The last backup that a drill knows is the one that it was restored from.
+    let restored = environment.controller.read(|it| {
+        let last = it.storage().history().backups.latest().max();
+        last.filter(|_| it.storage().claim().is_none())
+    });
+    let missing = restored.filter(|it| *it > newest.name);
+    let missing = missing.map(|it| StoreError::NotFound(Series::backups().path(it)));
+    Ok(newest.damage.or(missing.as_ref().map(older_backup_used)))
 }
 
 /// Counts the objects of partitions that only another history has added, and with a `generation`

@@ -155,12 +155,7 @@ impl PartitionRequest {
                     ..
                 },
             ) if environment.is_read_only() => {
-                // The heads are the owner's, and this cluster cannot write one.
-                let plan = RestorePlan {
-                    is_tiered: true,
-                    ..RestorePlan::default()
-                };
-                self.outcome.problem = read_head(environment.bucket()?, id, &plan).await?.loss.head;
+                self.outcome.problem = check_owners_head(leader, state, facts).await?;
                 Stage::Done
             }
             (Stage::Repaired, operation) if !is_repairing => {
@@ -303,6 +298,27 @@ impl PartitionRequest {
         }
         Ok(Stage::Done)
     }
+}
+
+/// Describes what is wrong with the newest head, in a cluster that cannot write one.
+async fn check_owners_head(
+    leader: &Leader<'_>,
+    state: &ArchiveState,
+    facts: &Facts,
+) -> Result<Option<String>, ArchiveError> {
+    let (bucket, id) = (leader.environment.bucket()?, leader.replica.id());
+    // The ledger of a drill ends with the head that it was restored from.
+    let ledger = state.ledger.as_ref().filter(|_| !facts.has_claim);
+    let restored = ledger.and_then(|it| it.heads.latest().max());
+    let plan = RestorePlan {
+        is_tiered: true,
+        heads: restored
+            .map(|it| (id.partition.0, it))
+            .into_iter()
+            .collect(),
+        ..RestorePlan::default()
+    };
+    Ok(read_head(bucket, id, &plan).await?.loss.head)
 }
 
 /// Reports the damage that the leader could not repair, even as the prefix's owner.

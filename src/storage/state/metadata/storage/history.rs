@@ -115,7 +115,7 @@ impl History {
         })
     }
 
-    /// Returns the heads that `ottla cluster backup` has last reported, by partition.
+    /// Returns the heads that the leaders have last reported, by partition.
     #[must_use]
     pub fn heads(&self, topic: TopicId) -> Option<&BTreeMap<i32, Revision>> {
         Some(&self.topics.get(&topic.to_string())?.heads)

@@ -151,7 +151,7 @@ pub struct RestorePlan {
     /// Whether the heads of other partitions are from an archive that has ended.
     #[prost(bool, tag = "4")]
     pub ignores_others: bool,
-    /// The heads that `ottla cluster backup` has last reported. An older one is incomplete.
+    /// The heads that the leaders have last reported. An older one is incomplete.
     #[prost(btree_map = "int32, message", tag = "5")]
     pub heads: BTreeMap<i32, Revision>,
     /// The generation of the source's last take-over, or 0. Earlier heads may be another history's.
@@ -194,7 +194,7 @@ pub enum TopicChange {
     /// deleted, or lack that partition.
     #[prost(bool, tag = "7")]
     Contested(bool),
-    /// `ottla cluster backup` has verified this head.
+    /// The leader has written this head.
     #[prost(message, tag = "8")]
     BackedUp(Revision),
 }
