@@ -52,6 +52,28 @@ impl Store {
             .collect()
     }
 
+    /// Returns the paths of the objects whose name or directory contains `part`.
+    fn objects(&self, part: &str) -> BTreeSet<PathBuf> {
+        let (mut found, mut directories) = (BTreeSet::new(), vec![self.0.path().to_owned()]);
+        while let Some(directory) = directories.pop() {
+            // A running broker may remove a directory at any time.
+            for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+                match entry.path() {
+                    path if path.is_dir() => directories.push(path),
+                    path => found.extend(path.to_str().unwrap().contains(part).then_some(path)),
+                }
+            }
+        }
+        found
+    }
+
+    /// Removes those objects unless they are in `kept`.
+    fn remove_new(&self, part: &str, kept: &BTreeSet<PathBuf>) {
+        let new = &self.objects(part) - kept;
+        assert!(!new.is_empty(), "no new object has {part}");
+        new.iter().for_each(|it| fs::remove_file(it).unwrap());
+    }
+
     /// Waits for a backup that has all changes so far. The next one may have started before them.
     fn wait_for_backup(&self, broker: &Process) {
         for round in 0..2 {
@@ -185,6 +207,100 @@ fn a_restore_drill_serves_the_records_and_leaves_the_prefix_unchanged() {
     busy.connect().create_topic("mine", 1);
     assert_fails(&busy, "cluster restore", 1, "has topic mine");
     assert!(!text(&busy, "topic list").contains("orders"));
+}
+
+/// Runs `ottla cluster backup`, and returns its restore point.
+fn back_up(broker: &Process) -> String {
+    let time = &json_of(broker, "cluster backup")["restore_point_ms"];
+    until("the restore point is in the past", || {
+        (Some(now_ms()) > time.as_i64()).then_some(())
+    });
+    format!("@{time}")
+}
+
+/// Starts a broker that has backed up `orders`.
+fn backed_up(store: &Store) -> Process {
+    let broker = store.start_broker();
+    create_orders(&broker);
+    back_up(&broker);
+    broker
+}
+
+#[test]
+fn a_restore_point_whose_metadata_backup_is_missing_is_incomplete() {
+    let store = Store::new();
+    let broker = backed_up(&store);
+    let (first, before) = (back_up(&broker), store.objects("/cluster/"));
+    broker.connect().create_topic("later", 1);
+    let second = back_up(&broker);
+    let of_second = &store.objects("/cluster/") - &before;
+    broker.connect().create_topic("last", 1);
+    back_up(&broker);
+    of_second.iter().for_each(|it| fs::remove_file(it).unwrap());
+
+    let line = format!("cluster restore --backup {second}");
+    assert_fails(&store.start_broker(), &line, 1, "is missing");
+    let line = format!("cluster restore --backup {first} --accept-loss");
+    text(&store.start_broker(), &line);
+}
+
+#[test]
+fn a_take_over_after_a_drill_checks_its_tiered_records_before_it_fences() {
+    let store = Store::new();
+    let (original, drill) = (backed_up(&store), store.start_broker());
+    text(&drill, "cluster restore");
+    // This topic has no head, and has lost nothing.
+    let create = "topic create own --partitions 1 --config remote.storage.enable=true";
+    text(&drill, create);
+    text(&original, "topic trim orders --before end --yes");
+    back_up(&original);
+    text(&original, "cluster erase --deleted --yes");
+
+    let output = ottla(drill.address(), &words("cluster restore --take-over"), b"");
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(error.contains("orders-0: offsets 0 to 9"), "{error}");
+    assert!(!error.contains("more)"), "{error}");
+    assert_eq!(store.objects("/owner/0000000002"), BTreeSet::new());
+    back_up(&original);
+}
+
+#[test]
+fn the_loss_of_a_head_that_no_operator_has_confirmed_is_reported() {
+    let store = Store::new();
+    let mut original = backed_up(&store);
+    let (heads, backups) = (store.objects("/head-"), store.backups());
+    original.connect().produce("orders", 0, 1, 1);
+    // Nothing else changes the metadata.
+    until("the metadata records the new head", || {
+        (!store.backups().is_subset(&backups)).then_some(())
+    });
+    original.kill();
+
+    let drill = store.start_broker();
+    text(&drill, "cluster restore");
+    store.remove_new("/head-", &heads);
+    assert_fails(&drill, "cluster verify", 1, "an older backup is used");
+    let new = store.start_broker();
+    assert_fails(&new, "cluster restore", 1, "an older backup is used");
+}
+
+#[test]
+fn a_drill_reports_the_loss_of_the_backups_that_it_was_restored_from() {
+    let store = Store::new();
+    let mut original = backed_up(&store);
+    let (heads, backups) = (store.objects("/head-"), store.objects("/cluster/"));
+    original.connect().produce("orders", 0, 1, 1);
+    back_up(&original);
+    original.kill();
+    let drill = store.start_broker();
+    text(&drill, "cluster restore");
+    text(&drill, "cluster verify");
+
+    store.remove_new("/cluster/", &backups);
+    assert_fails(&drill, "cluster verify", 1, "cluster: object cluster/");
+    store.remove_new("/head-", &heads);
+    assert_fails(&drill, "cluster verify", 1, "orders-0: object topics/");
 }
 
 #[test]

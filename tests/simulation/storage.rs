@@ -16,5 +16,6 @@ mod operator;
 mod random;
 mod recovery;
 mod restore;
+mod restore_requests;
 mod workload;
 mod world;

@@ -1,11 +1,12 @@
-//! Delays one search for orphans, which the store's random faults would rarely single out.
+//! Delays one search for orphans, or denies one object, which random faults would rarely single out.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
-use ottla_bucket::{Listed, ObjectStore, PutMode, StoreFuture};
+use ottla_base::sync::Mutex;
+use ottla_bucket::{Listed, ObjectStore, PutMode, StoreError, StoreFuture};
 
 use crate::cluster::clients::pause;
 
@@ -15,6 +16,8 @@ pub struct Gate {
     pub is_armed: AtomicBool,
     /// Whether a listing is held. Clearing this releases it.
     pub is_holding: AtomicBool,
+    /// The object that may not be read.
+    pub denied: Mutex<Option<String>>,
 }
 
 pub struct GatedStore(pub Arc<dyn ObjectStore>, pub Arc<Gate>);
@@ -29,6 +32,10 @@ impl ObjectStore for GatedStore {
     }
 
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Bytes> {
+        if self.1.denied.lock().as_deref() == Some(name) {
+            let denied = StoreError::Denied(format!("access to {name} is denied"));
+            return Box::pin(std::future::ready(Err(denied)));
+        }
         self.0.get(name, range)
     }
 

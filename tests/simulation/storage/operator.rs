@@ -91,7 +91,7 @@ pub async fn back_up(world: &World) {
     world.snapshot.replace(Some(world.plan.store.copy(0)));
 }
 
-async fn restore_everything(world: World) {
+pub async fn restore_everything(world: World) {
     perform(&world, BrokerAction::RestoreCluster { take_over: false }).await;
     let mut client = Client::new(&world);
     for topic in [TIERED, COMPACTED] {
