@@ -2,13 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin_client::links::SyncStatus;
+use ottla_admin_client::links::{LinkStatus, SyncStatus};
 use ottla_state::links::Link;
 use ottla_state::metadata::ClusterMetadata;
 
 use crate::environment::{Environment, selector};
 use crate::error::abridged;
 use crate::runtime::millis_since;
+
+/// Precedes the names. Brokers of cluster version 16 report them to each other only in this text.
+const MISSING: &str =
+    "these topics of the source have no mirror, so their records are missing here: ";
 
 /// Adds what this broker last saw at the source to the warnings of the topics task.
 pub(crate) fn add_last_seen(
@@ -34,10 +38,16 @@ pub(crate) fn add_last_seen(
             ..Default::default()
         };
         let task = syncs.entry("topics".to_owned()).or_insert(paused);
-        task.warnings.push(format!(
-            "these topics of the source have no mirror, so their records are missing here: {names}"
-        ));
+        task.warnings.push(format!("{MISSING}{names}"));
     }
+}
+
+/// Returns the abridged list that [`add_last_seen`] has added in the controller leader.
+pub(crate) fn last_seen(status: &LinkStatus) -> impl Iterator<Item = &str> {
+    let warnings = status.syncs.values().flat_map(|it| &it.warnings);
+    warnings
+        .filter_map(|it| it.strip_prefix(MISSING))
+        .flat_map(|it| it.split(", "))
 }
 
 /// Warns of the local topics that would block a mirror. This needs only the metadata.

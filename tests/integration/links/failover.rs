@@ -20,6 +20,17 @@ fn await_committed(broker: &Process, group: &str, offset: i64) {
     );
 }
 
+/// A consumer fails if the records are deleted while it reads them.
+#[track_caller]
+pub(super) fn await_empty(broker: &Process, topic: &str) {
+    let line = format!("consume {topic} --offset start --exit");
+    eventually(
+        "the records are deleted",
+        || attempt(broker, &line, ""),
+        |it| it.0 == Some(0) && it.1.is_empty(),
+    );
+}
+
 impl Pair {
     /// Lets the source reach the target as link `new`, and returns the command that reverses it.
     fn reverse(&self) -> String {
@@ -36,7 +47,7 @@ impl Pair {
     }
 
     /// Starts a broker from a copy of the source's present disk.
-    fn copy_source(&mut self) -> Process {
+    pub(super) fn copy_source(&mut self) -> Process {
         self.source.kill();
         let directory = self.profiles.path().to_str().unwrap();
         let copy = Process::start_on_copy(
@@ -429,11 +440,7 @@ fn retention_keeps_an_idle_gap_and_a_reversal_does_not_inherit_it_unasked() {
     run(target, "link failover old --topics orders --apply");
 
     run(target, "topic alter orders --set retention.bytes=0");
-    eventually(
-        "the records are deleted",
-        || values(target, "orders"),
-        String::is_empty,
-    );
+    await_empty(target, "orders");
     assert_fails(source, &pair.reverse(), 1, "set retention.bytes=0 here too");
     assert_eq!(values(source, "orders"), "a\nb\nc\n");
     let described = run(target, "topic describe orders --format json").replace(' ', "");
@@ -465,15 +472,30 @@ fn a_topic_without_a_mirror_is_named_while_the_source_is_down() {
         || attempt(&pair.target, "link describe old", "").1,
         |it| !it.contains("already exists") && it.contains(KNOWN),
     );
-    let (_, text) = attempt(&pair.target, "link failover old --all", "");
-    assert!(text.contains(KNOWN), "{text}");
+    assert_fails(&pair.target, "link failover old --all", 1, KNOWN);
+    run(&pair.target, "link failover old --topics orders");
+    // The second run only repeats the report.
+    for _ in 0..2 {
+        let failover = "link failover old --all --apply";
+        assert_fails(&pair.target, failover, 1, "cannot fail over: taken\n");
+    }
+    assert_eq!(pair.target.connect().produce("orders", 0, 1, 1), 3 + GAP);
 
     pair.target.kill_and_restart();
     await_output(&pair.target, "link describe old", "it is unknown which");
     await_output(&pair.target, "link describe old", POSSIBLE);
-    // The second run only repeats the report.
-    for _ in 0..2 {
-        let (code, text) = attempt(&pair.target, "link failover old --all --apply", "");
-        assert!(code == Some(0) && text.contains(POSSIBLE), "{text}");
-    }
+    let (code, text) = attempt(&pair.target, "link failover old --all --apply", "");
+    assert!(code == Some(0) && text.contains(POSSIBLE), "{text}");
+}
+
+#[test]
+fn a_failover_fails_for_a_topic_whose_mirror_was_refused() {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(source, "topic create a.b --partitions 1");
+    run(target, "topic create a_b --partitions 1");
+    attempt(target, "link create old --topics .*", "");
+    await_output(target, "link describe old", "cannot create topic a.b");
+    let failover = "link failover old --all --apply --format json";
+    assert_fails(target, failover, 1, "cannot fail over: a.b\n");
 }

@@ -106,6 +106,9 @@ pub struct Outcome {
     pub plans: BTreeMap<String, Vec<FailoverPlan>>,
     /// For a failover, the topics that it leaves out because they are still becoming mirrors.
     pub demoting: Vec<String>,
+    /// For a failover, the source's topics that it leaves out because they have no mirror. A long
+    /// list ends with the number of further topics.
+    pub without_mirror: Vec<String>,
 }
 
 /// Returns the status of all links.

@@ -1,6 +1,6 @@
 //! Decides a failover. Nothing here contacts the source.
 
-use ottla_admin_client::links::{FailoverOptions, MirrorState, Outcome};
+use ottla_admin_client::links::{FailoverOptions, LinkStatus, MirrorState, Outcome, Patterns};
 use ottla_base::ids::ProducerId;
 use ottla_cli_common::times::format_span;
 use ottla_state::links::{Failover, Link, LinkChange, Mirror, MirrorPhase, SchemaSync};
@@ -29,6 +29,9 @@ pub(super) async fn decide(
             "the gap must be from 0 to {GAP_MAX} offsets"
         )));
     }
+    // The status is read first, so that a mirror that is created meanwhile is not overlooked.
+    let status = status::of(environment, &link).await;
+    let wanted = Patterns::new(&options.topics).map_err(Error::invalid)?;
     let (selected, _) = select(environment, &link, &options.topics)?;
     // A demotion may wait for a transaction to time out, which must not delay the other topics.
     let (demoting, mut topics): (Vec<_>, Vec<_>) = selected
@@ -37,6 +40,10 @@ pub(super) async fn decide(
     let mut outcome = Outcome {
         topics: topics.iter().map(|it| it.name.clone()).collect(),
         demoting: demoting.into_iter().map(|it| it.name).collect(),
+        without_mirror: unmirrored::last_seen(&status)
+            .filter(|it| wanted.matches(it))
+            .map(str::to_owned)
+            .collect(),
         ..Default::default()
     };
     topics.retain(MirroredTopic::follows_source);
@@ -79,7 +86,7 @@ pub(super) async fn decide(
         }
         outcome.warnings = [
             abridged(offline),
-            warnings(environment, &link, &options, &outcome).await,
+            warnings(&link, &options, &topics, &outcome, status),
         ]
         .concat();
     }
@@ -125,11 +132,12 @@ pub(super) async fn decide(
     ))
 }
 
-async fn warnings(
-    environment: &Environment,
+fn warnings(
     link: &Link,
     options: &FailoverOptions,
+    topics: &[MirroredTopic],
     outcome: &Outcome,
+    status: LinkStatus,
 ) -> Vec<String> {
     let is_recent = outcome
         .plans
@@ -154,7 +162,6 @@ async fn warnings(
             "the schema registry stays read-only without --schemas",
         ),
     ];
-    let status = status::of(environment, link).await;
     let stopped = outcome.topics.iter().filter_map(|topic| {
         let progress = &status.mirror(topic)?.progress;
         let why = progress
@@ -164,6 +171,13 @@ async fn warnings(
         Some(format!("the mirror of topic {topic} had stopped: {why}"))
     });
     let stopped = abridged(stopped.collect());
+    let overcompacted = topics.iter().filter(|it| it.mirror.is_overcompacted);
+    let overcompacted = overcompacted.map(|it| {
+        format!(
+            "the source of topic {} stopped compacting before its mirror did, so records may be missing",
+            it.name
+        )
+    });
     let syncs = status.syncs.into_iter().flat_map(|(task, it)| {
         let age = format_span(it.age_ms);
         let problem = it
@@ -176,6 +190,7 @@ async fn warnings(
         .filter(|it| it.0)
         .map(|it| it.1.to_owned())
         .chain(stopped)
+        .chain(abridged(overcompacted.collect()))
         .chain(syncs)
         .collect()
 }

@@ -107,13 +107,27 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         .plans
         .extend(done.map(|it| (it.topic.clone(), it.failover.clone())));
     let printed = print(target, &heading, &outcome, consent.dry_run);
-    if outcome.demoting.is_empty() {
-        return printed;
+    check_complete(&outcome).and(printed)
+}
+
+/// Fails if the failover leaves out a topic that it was asked for.
+fn check_complete(outcome: &Outcome) -> Result<(), Failure> {
+    let left_out = [
+        (
+            "these topics are still becoming mirrors, so repeat this command once their open transactions have ended",
+            &outcome.demoting,
+        ),
+        (
+            "these topics of the source have no mirror, and cannot fail over",
+            &outcome.without_mirror,
+        ),
+    ];
+    let problems = left_out.iter().filter(|(_, topics)| !topics.is_empty());
+    let problems = problems.map(|(why, topics)| format!("{why}: {}", shown(&topics.join(", "))));
+    match Vec::from_iter(problems).join("; ") {
+        text if text.is_empty() => Ok(()),
+        text => Err(Failure::Rejected(text)),
     }
-    Err(Failure::Rejected(format!(
-        "these topics are still becoming mirrors, so repeat this command once their open transactions have ended: {}",
-        outcome.demoting.join(", ")
-    )))
 }
 
 fn row(topic: &str, plans: &[FailoverPlan]) -> [String; 4] {
