@@ -1,5 +1,6 @@
 //! `ottla link` between two real brokers.
 
+mod deletions;
 mod failover;
 
 use std::fs;
@@ -290,6 +291,7 @@ fn missed_offsets_and_shared_producer_ids_need_the_operators_consent() {
     let Pair { source, target, .. } = &pair;
     run(target, "topic create local --partitions 1");
     feed(target, "produce local", "this takes a producer id\n");
+    run(source, "topic trim orders --before end");
     run(target, "link create old --topics .*");
     pair.await_equal();
     run(target, "link pause old");
@@ -462,6 +464,7 @@ fn a_mirror_is_not_silently_compacted_more_than_its_source() {
     run(target, "link resume old");
     await_output(target, "link describe old", "stopped compacting");
     await_output(target, "link promote old --all", "stopped compacting");
+    assert_fails(target, "link failover old --all", 0, "stopped compacting");
 }
 
 #[test]

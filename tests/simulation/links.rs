@@ -90,6 +90,7 @@ macro_rules! seeded {
 seeded! {
     a_mirror_equals_its_source_after_faults: 1, mirroring::with_faults;
     synced_offsets_wait_and_idle_mirrors_hibernate: 1, mirroring::with_lag;
+    a_tombstone_retention_that_is_lowered_during_a_pause_is_stored: 1, mirroring::with_lowered_retention;
     a_promotion_survives_crashes: 2, promotion::with_crashes;
     a_canceled_promotion_can_be_repeated: 2, promotion::canceled;
     a_bad_source_never_changes_mirrored_records: 3, bad_source::loses_its_tail;

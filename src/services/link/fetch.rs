@@ -3,7 +3,10 @@
 mod append;
 mod cursor;
 mod fetch_session;
+mod retention;
 mod session;
 mod supervisor;
+mod tombstones;
 
 pub(crate) use supervisor::run;
+pub(crate) use tombstones::run as watch_tombstones;

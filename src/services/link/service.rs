@@ -34,6 +34,7 @@ impl Links {
             network,
             profiles,
             runtimes: Default::default(),
+            added_partitions: Default::default(),
         });
         let weak = Arc::downgrade(&environment);
         context.links.get_or_init(|| weak.clone() as _);
@@ -90,6 +91,9 @@ fn changed_partitions(
                 .any(|it| it.phase() != MirrorPhase::Mirroring || !it.earlier_groups().is_empty());
         (scope, is_promoting)
     });
+    environment
+        .added_partitions
+        .update(&environment.context, &scope);
     let (runtimes, mut changed) = (environment.runtimes.lock().clone(), BTreeSet::new());
     for runtime in runtimes.values() {
         changed.extend(runtime.tracker.ids_in(&scope));
@@ -128,7 +132,12 @@ async fn reconcile(
                     .entry(link.name.clone())
                     .or_default(),
             );
-            let tasks: [BoxFuture<'static, ()>; 2] = [
+            let tasks: [BoxFuture<'static, ()>; 3] = [
+                Box::pin(fetch::watch_tombstones(
+                    Arc::clone(environment),
+                    Arc::clone(&runtime),
+                    link.clone(),
+                )),
                 Box::pin(fetch::run(
                     Arc::clone(environment),
                     Arc::clone(&runtime),

@@ -75,6 +75,10 @@ pub(crate) struct Tracked {
     pub(crate) baseline: Option<(i64, i64)>,
     /// The fault, and since when the partition has had one.
     pub(crate) fault: Option<(Fault, i64)>,
+    /// The source's `delete.retention.ms` when it was last read, if the source compacts.
+    pub(crate) tombstones_ms: Option<i64>,
+    /// The lowest value before that one, and the time until which it may have applied.
+    former_tombstones_ms: Option<(i64, i64)>,
 }
 
 impl Tracked {
@@ -83,6 +87,22 @@ impl Tracked {
         let confirmed = self.idle_in.take().map(|it| it.load(Ordering::SeqCst));
         self.caught_up_at = self.caught_up_at.max(confirmed);
         self.caught_up_at
+    }
+
+    pub(crate) fn observe_tombstones_ms(&mut self, ms: Option<i64>, now: i64) {
+        if ms != self.tombstones_ms {
+            self.former_tombstones_ms = self.lowest_tombstones_ms().map(|it| (it, now));
+            self.tombstones_ms = ms;
+        }
+    }
+
+    /// Returns the lowest `delete.retention.ms` that may have applied since it was caught up.
+    pub(crate) fn lowest_tombstones_ms(&self) -> Option<i64> {
+        let former = self
+            .former_tombstones_ms
+            .filter(|(_, until)| Some(*until) > self.caught_up_at);
+        let former = former.map(|(ms, _)| ms);
+        former.into_iter().chain(self.tombstones_ms).min()
     }
 
     /// Returns whether the source is known to have lower offsets than this one.
@@ -207,5 +227,22 @@ impl Tracker {
         let mut all = partitions.clone();
         all.values_mut().for_each(|it| _ = it.settle());
         all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lowered_tombstone_retention_counts_until_the_mirror_has_caught_up() {
+        let mut tracked = Tracked::default();
+        for (now, ms) in [(10, Some(900)), (20, Some(5)), (30, None), (40, Some(900))] {
+            tracked.observe_tombstones_ms(ms, now);
+        }
+        for (caught_up_at, lowest) in [(25, 5), (41, 900)] {
+            tracked.caught_up_at = Some(caught_up_at);
+            assert_eq!(tracked.lowest_tombstones_ms(), Some(lowest));
+        }
     }
 }

@@ -7,6 +7,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::create_partitions::CreatePartitionsTopic;
 use ottla_protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -15,8 +16,8 @@ use ottla_protocol::messages::offset_for_leader_epoch::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use ottla_protocol::messages::{
-    CreatePartitionsRequest, DeleteRecordsRequest, FetchRequest, ListOffsetsRequest,
-    OffsetCommitRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest,
+    CreatePartitionsRequest, DeleteRecordsRequest, FetchRequest, IncrementalAlterConfigsRequest,
+    ListOffsetsRequest, OffsetCommitRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest,
 };
 
 use super::world::TOPIC;
@@ -235,6 +236,27 @@ impl Client {
             it.topics[0].partitions[0].error_code
         });
         call.await.map(drop)
+    }
+
+    pub async fn set_configs(&mut self, configs: &[(&str, &str)]) {
+        let configs = configs.iter().map(|(name, value)| AlterableConfig {
+            name: (*name).into(),
+            config_operation: 0,
+            value: Some((*value).into()),
+        });
+        let request = IncrementalAlterConfigsRequest {
+            resources: vec![AlterConfigsResource {
+                resource_type: ottla_client::TOPIC_RESOURCE,
+                resource_name: TOPIC.into(),
+                configs: configs.collect(),
+            }],
+            validate_only: false,
+        };
+        let leader = Target::Leader(TOPIC, 0);
+        let call = self
+            .0
+            .call(&leader, 1, &request, |it| it.responses[0].error_code);
+        call.await.expect("IncrementalAlterConfigs");
     }
 
     /// Asks once for `count` partitions, and returns whether the topic has them.

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{join_all, select};
+use ottla_admin_client::links::{Action, MirrorState};
 use tokio::time::{Instant, sleep};
 
 use super::TICK;
 use super::client::Client;
 use super::faults::Fault::{FullDisk, Isolate, Kill, PowerCut, Separate};
+use super::operator::change;
 use super::producer::Producer;
 use super::world::{SOURCE, TARGET, TOPIC, World};
 
@@ -55,12 +57,57 @@ pub async fn with_faults(world: &World) {
     ]);
     select(clients, world.follow().boxed_local()).await;
 
+    resync_if_stopped(world).await;
     world.check_equal().await;
     world.promote(&world.target).await;
     assert!(world.is_group_synced().await, "offset-not-synced");
     idempotent.move_to(&world.target);
     idempotent.write_all().await;
     world.check_promoted().await;
+}
+
+/// A mirror stops if a trim has passed its last batch while it was disconnected.
+async fn resync_if_stopped(world: &World) {
+    let (mut source, mut target) = (Client::new(&world.source), Client::new(&world.target));
+    for partition in world.partitions() {
+        let is_equal = async || {
+            if world.is_in(MirrorState::Diverged).await {
+                for replica in world.replicas(TARGET) {
+                    let stored = replica.mirror_state();
+                    let trimmed = world.model().trimmed(replica.id().partition.0);
+                    assert!(
+                        stored.divergence.is_none() || trimmed >= stored.records_end,
+                        "false-divergence: {stored:?}"
+                    );
+                }
+                change(&world.target, Action::Resync(vec![TOPIC.into()]), false).await;
+            }
+            source.offsets(partition).await == target.offsets(partition).await
+        };
+        world
+            .until("mirror-stuck: its offsets differ", is_equal)
+            .await;
+    }
+}
+
+/// For a while during a pause, the source compacts and keeps tombstones for only a second.
+pub async fn with_lowered_retention(world: &World) {
+    world.create_topic(TOPIC, 1).await;
+    Producer::plain(world, &world.source).write_all().await;
+    world.create_link().await;
+    world.check_equal().await;
+    world.request("mirror-stuck: no pause", Action::Pause).await;
+
+    let mut source = Client::new(&world.source);
+    for (policy, ms) in [("compact", "1000"), ("delete", "86400000")] {
+        let configs = [("cleanup.policy", policy), ("delete.retention.ms", ms)];
+        source.set_configs(&configs).await;
+        sleep(SYNC_ROUND * 2).await;
+    }
+    world.inject(PowerCut, TARGET);
+    world.heal().await;
+    let (_, leader) = world.leader(TARGET, 0).await;
+    assert_eq!(leader.mirror_state().tombstones_ms, Some(1_000));
 }
 
 pub async fn repeat(

@@ -11,6 +11,7 @@ use ottla_protocol::marker::Marker;
 use ottla_replica::MirrorWrite;
 use ottla_state::mirror::{BatchIdentity, MirrorCommand, MirrorState, MissedOffsets};
 
+use super::retention::Retention;
 use crate::source::truncated;
 use crate::tracker::Fault;
 
@@ -20,6 +21,8 @@ const OFFSET_MAX: i64 = 1 << 46;
 const CAUGHT_UP_INTERVAL_MS: i64 = 60_000;
 /// What is assumed of a source that began to compact while the mirror did not see its configs.
 const UNSEEN_TOMBSTONES_MS: i64 = 60_000;
+/// How far the source's clock may be ahead when it deletes expired records.
+const CLOCK_SKEW_MS: i64 = 60_000;
 /// How far the source's end and leader epoch move before they are stored again, for a failover.
 const SOURCE_END_STEP: i64 = 100_000;
 const SOURCE_EPOCH_STEP: i32 = 100;
@@ -41,7 +44,9 @@ pub(super) struct Fetched {
 pub(super) struct Cursor {
     log_start: i64,
     pub(super) end: i64,
-    /// The source's log start offset, if it is above `end`.
+    /// The offset after the last record that was mirrored before this cursor.
+    records_end: i64,
+    /// The source's log start offset, once it has passed the offset to fetch.
     skip_to: i64,
     /// The source's epochs of the last batch and of the next one.
     pub(super) last_epoch: Option<i32>,
@@ -59,6 +64,9 @@ pub(super) struct Cursor {
     tombstones_ms: Option<i64>,
     /// Whether the source deletes only the records that its application has finished with.
     pub(super) is_purged: bool,
+    /// Whether the source added the partition after the mirror was created.
+    pub(super) is_added: bool,
+    pub(super) retention: Retention,
     pub(super) caught_up_at: Option<i64>,
     stored_caught_up_at: Option<i64>,
     /// A high watermark of the source that has not been reached, and its time.
@@ -75,6 +83,7 @@ impl Cursor {
         Self {
             log_start: offsets.start,
             end: offsets.end,
+            records_end: stored.records_end,
             last_epoch: stored.last_epoch,
             next_epoch: stored.next_epoch,
             overlap: stored.last_batch,
@@ -90,8 +99,8 @@ impl Cursor {
     }
 
     pub(super) fn fetch_offset(&self) -> i64 {
-        self.overlap
-            .map_or(self.end.max(self.skip_to), |it| it.offset)
+        let next = self.overlap.map_or(self.end, |it| it.offset);
+        next.max(self.skip_to)
     }
 
     pub(super) fn command(&mut self, command: MirrorCommand) {
@@ -124,7 +133,7 @@ impl Cursor {
                 "the source refused an offset within its log",
             ));
         }
-        (self.overlap, self.skip_to) = (None, start);
+        self.skip_to = start;
         Ok(())
     }
 
@@ -144,18 +153,7 @@ impl Cursor {
             self.source_end = fetched.high_watermark;
             self.command(MirrorCommand::SourceEnd(self.source_end));
         }
-        // Raising the config does not bring back the tombstones that are gone.
-        let unseen = fetched
-            .tombstones_ms
-            .filter(|_| self.log_start < self.end)
-            .and(Some(UNSEEN_TOMBSTONES_MS));
-        let lowest = self
-            .tombstones_ms
-            .or(unseen)
-            .into_iter()
-            .chain(fetched.tombstones_ms)
-            .min();
-        self.store_tombstones_ms(lowest);
+        self.lower_tombstones_ms(fetched.tombstones_ms);
         self.accept_batches(fetched)?;
         // A log start offset inside a batch must wait for that batch.
         if self.end < self.skip_to && self.skip_to == fetched.high_watermark {
@@ -182,6 +180,15 @@ impl Cursor {
             self.store_caught_up(fetched);
         }
         Ok(())
+    }
+
+    pub(super) fn lower_tombstones_ms(&mut self, observed: Option<i64>) {
+        let has_records = self.log_start < self.end;
+        self.store_tombstones_ms(lowest_tombstones_ms(
+            self.tombstones_ms,
+            observed,
+            has_records,
+        ));
     }
 
     fn store_tombstones_ms(&mut self, ms: Option<i64>) {
@@ -223,7 +230,9 @@ impl Cursor {
         let may_lack_marker =
             |seen: &Option<i64>| seen.is_none_or(|at| Some(fetched.asked_at - at) > tombstones_ms);
 
-        for batch in ordered_batches(fetched, offset)? {
+        let batches = ordered_batches(fetched, offset)?;
+        self.check_deleted_overlap(&batches, fetched)?;
+        for batch in batches {
             let (header, batch) = batch.map_err(|it| invalid(&it))?;
             if self.is_mirrored(&header)? {
                 continue;
@@ -259,6 +268,41 @@ impl Cursor {
             }
             self.append(header, batch, is_marker, fetched);
         }
+        Ok(())
+    }
+
+    /// Handles a source that has deleted the batch to compare. It may have been rolled back, and
+    /// have deleted other records, so the mirror follows only if its own are not worth keeping.
+    fn check_deleted_overlap(
+        &mut self,
+        batches: &[ParsedBatch],
+        fetched: &Fetched,
+    ) -> Result<(), Fault> {
+        let Some(last) = self.overlap.filter(|it| it.offset < self.skip_to) else {
+            return Ok(());
+        };
+        let is_deleted = match batches.first() {
+            Some(first) => first
+                .as_ref()
+                .is_ok_and(|it| it.0.base_offset > last.offset),
+            None => self.skip_to >= fetched.high_watermark,
+        };
+        if !is_deleted {
+            return Ok(());
+        }
+
+        let Retention { ms, bytes, .. } = self.retention;
+        let age_ms = fetched.asked_at.saturating_sub(last.max_timestamp);
+        let is_expired = ms.is_some_and(|it| age_ms >= it - CLOCK_SKEW_MS);
+        // Retention leaves at least `retention.bytes`, and the estimate may be too low.
+        let is_displaced = bytes.is_some_and(|it| estimate_log_bytes(batches, fetched) >= it / 2);
+        if self.log_start < self.records_end && !(is_expired || is_displaced || self.is_purged) {
+            return Err(Fault::diverged(format!(
+                "the source deleted the records below offset {} while the link was disconnected, and retention does not explain it; if the source was rolled back, the mirror has the only copy of some",
+                self.skip_to
+            )));
+        }
+        self.overlap = None;
         Ok(())
     }
 
@@ -319,8 +363,8 @@ impl Cursor {
 
     /// Continues the log at `offset`, below which the source has deleted everything.
     fn skip(&mut self, offset: i64, fetched: &Fetched) {
-        // A mirror misses nothing that was deleted before its first fetch.
-        let end = if self.caught_up_at.is_some() && !self.is_purged {
+        // A mirror misses nothing that was deleted before the topic's first fetch.
+        let end = if (self.caught_up_at.is_some() || self.is_added) && !self.is_purged {
             offset
         } else {
             self.end
@@ -344,7 +388,28 @@ impl Cursor {
     }
 }
 
+/// Returns the value to store. Raising the config does not bring back the tombstones that are gone.
+pub(super) fn lowest_tombstones_ms(
+    stored: Option<i64>,
+    observed: Option<i64>,
+    has_records: bool,
+) -> Option<i64> {
+    let unseen = observed.and(has_records.then_some(UNSEEN_TOMBSTONES_MS));
+    stored.or(unseen).into_iter().chain(observed).min()
+}
+
 type ParsedBatch = Result<(BatchHeader, Bytes), BatchesError>;
+
+/// Extrapolates the size of the source's log from its first batches.
+fn estimate_log_bytes(batches: &[ParsedBatch], fetched: &Fetched) -> i64 {
+    let (mut bytes, mut end) = (0, fetched.log_start);
+    for (header, batch) in batches.iter().flatten() {
+        (bytes, end) = (bytes + batch.len(), header.next_offset());
+    }
+    let offsets = |end: i64| end.saturating_sub(fetched.log_start).max(1);
+    let bytes = i64::try_from(bytes).expect("a response is limited");
+    bytes.saturating_mul(offsets(fetched.high_watermark)) / offsets(end)
+}
 
 /// Returns the batches whose offsets can be trusted. The CRC does not cover the base offset, and a
 /// corrupt one looks like a gap until the next batch contradicts it.

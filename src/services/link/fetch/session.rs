@@ -25,6 +25,7 @@ use tokio::time::timeout;
 use super::append;
 use super::cursor::{Cursor, Fetched};
 use super::fetch_session::FetchSession;
+use super::retention::Retention;
 use crate::environment::Environment;
 use crate::runtime::LinkRuntime;
 use crate::source::{
@@ -41,7 +42,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// outlasts the longest backoff, so that a failing partition does not reconnect for each retry.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// With more, a commit could time out only because it waits behind the others.
-const COMMITS_AT_ONCE: usize = 128;
+pub(super) const COMMITS_AT_ONCE: usize = 128;
 const TOPIC_IDS_FROM: i16 = 13;
 /// The period over which the rate of a catch-up is measured.
 const RATE_WINDOW_MS: i64 = 60_000;
@@ -64,8 +65,7 @@ pub(super) struct Assignment {
     pub(super) replica: Arc<Replica>,
     pub(super) guard: MirrorGuard,
     pub(super) source: SourcePartition,
-    /// The source's `delete.retention.ms`, if it compacts. The local configs may be outdated.
-    pub(super) tombstones_ms: Option<i64>,
+    pub(super) retention: Retention,
 }
 
 /// Adds a partition to a session, or removes it.
@@ -191,6 +191,8 @@ impl Session<'_> {
                 ));
                 continue;
             };
+            cursor.retention = assignment.retention;
+            cursor.is_added = self.shared.environment.added_partitions.contains(id);
             cursor.store_source_epoch(assignment.source.epoch);
             if is_checked {
                 asked.extend(
@@ -303,18 +305,15 @@ impl Session<'_> {
             let Some((assignment, cursor)) = self.partitions.get_mut(&id) else {
                 continue;
             };
-            let caught_up_at = self
-                .shared
-                .runtime
-                .tracker
-                .update(id, Tracked::settle)
-                .flatten();
+            let tracked = self.shared.runtime.tracker.update(id, |it| {
+                (it.settle(), it.tombstones_ms, it.lowest_tombstones_ms())
+            });
+            let (caught_up_at, latest, lowest) = tracked.unwrap_or_default();
             cursor.caught_up_at = cursor.caught_up_at.max(caught_up_at);
+            cursor.lower_tombstones_ms(lowest);
             let config = assignment.replica.config();
-            let local = config
-                .compact
-                .then_some(config.compaction.delete_retention_ms);
-            fetched.tombstones_ms = local.into_iter().chain(assignment.tombstones_ms).min();
+            let local = Retention::of_mirror(&config).tombstones_ms;
+            fetched.tombstones_ms = local.into_iter().chain(latest).min();
             // Kafka Streams deletes these records as soon as it has processed them.
             cursor.is_purged = assignment.source.topic.ends_with("-repartition")
                 && [config.retention_ms, config.retention_bytes]

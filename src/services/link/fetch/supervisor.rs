@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_admin_client::links::MirrorState;
-use ottla_admin_client::links::topics::synced_configs;
 use ottla_base::ids::{PartitionId, TopicId};
 use ottla_base::printable::shown;
 use ottla_base::sync::end_broker_on_panic;
@@ -18,6 +17,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
+use super::retention::Retention;
 use super::session::{self, Assignment, Order, Shared};
 use crate::environment::{Environment, MirroredTopic};
 use crate::error::Error;
@@ -106,11 +106,11 @@ pub(crate) async fn run(environment: Arc<Environment>, runtime: Arc<LinkRuntime>
     }
 }
 
-/// Returns the source's topics, and the `delete.retention.ms` of the compacted ones.
+/// Returns the source's topics, and their retention.
 async fn look_up(
     client: &mut Client,
     topics: &[MirroredTopic],
-) -> Result<(SourceTopics, BTreeMap<String, i64>), Error> {
+) -> Result<(SourceTopics, BTreeMap<String, Retention>), Error> {
     let source = SourceTopics::of(client, topics).await?;
     let names = Vec::from_iter(
         topics
@@ -118,16 +118,7 @@ async fn look_up(
             .filter(|it| source.origin_of(it).is_ok())
             .map(|it| it.name.as_str()),
     );
-    let compacted = synced_configs(client, &names)
-        .await?
-        .into_iter()
-        .filter_map(|(name, configs)| {
-            let configs = configs
-                .ok()
-                .filter(|it| it["cleanup.policy"].contains("compact"))?;
-            Some((name, configs.get("delete.retention.ms")?.parse().ok()?))
-        });
-    Ok((source, compacted.collect()))
+    Ok((source, Retention::read(client, &names).await?))
 }
 
 impl Supervisor {
@@ -295,7 +286,7 @@ impl Supervisor {
 
     fn assign(
         &mut self,
-        (source, compacted): &(SourceTopics, BTreeMap<String, i64>),
+        (source, retention): &(SourceTopics, BTreeMap<String, Retention>),
         topic: &MirroredTopic,
         id: PartitionId,
     ) -> Result<(), Fault> {
@@ -326,6 +317,13 @@ impl Supervisor {
             }
         });
 
+        let retention = retention.get(&topic.name).copied();
+        if let Some(retention) = retention {
+            let (tracker, now) = (&self.shared.runtime.tracker, self.shared.environment.now());
+            tracker.update(id, |it| {
+                it.observe_tombstones_ms(retention.tombstones_ms, now)
+            });
+        }
         self.assignments += 1;
         led.assigned = Some((broker, self.assignments));
         session.partitions.insert(id);
@@ -334,7 +332,7 @@ impl Supervisor {
             replica: Arc::clone(&led.replica),
             guard: led.guard,
             source,
-            tombstones_ms: compacted.get(&topic.name).copied(),
+            retention: retention.unwrap_or_else(|| Retention::of_mirror(&led.replica.config())),
         };
         // If the session has just ended, its partitions are retried when it is joined.
         _ = session.orders.send((id, Some(assignment)));

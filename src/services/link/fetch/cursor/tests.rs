@@ -277,6 +277,53 @@ fn a_new_fetcher_compares_the_last_batch_with_the_source() {
 }
 
 #[test]
+fn a_deletion_that_a_new_fetcher_cannot_compare_needs_another_reason() {
+    let limits = |ms, bytes| Retention {
+        ms,
+        bytes,
+        tombstones_ms: None,
+    };
+    let (none, stopped) = (Retention::default(), (Err(State::Diverged), 0));
+    for (retention, offsets, first, expected) in [
+        (none, 3..3, None, stopped),
+        (none, 3..9, Some(records(3..4, false)), stopped),
+        (none, 9..9, None, stopped),
+        (none, 3..9, None, (Ok(()), 0)),
+        (none, 2..3, Some(records(0..3, true)), stopped),
+        (none, 2..3, Some(records(0..3, false)), (Ok(()), 2)),
+        (limits(Some(2 * DAY_MS), None), 3..3, None, stopped),
+        (limits(Some(DAY_MS), None), 3..3, None, (Ok(()), 3)),
+        (
+            limits(None, Some(9_000)),
+            5..9,
+            Some(records(5..6, false)),
+            stopped,
+        ),
+        (
+            limits(None, Some(9_000)),
+            5..200,
+            Some(records(5..6, false)),
+            (Ok(()), 5),
+        ),
+    ] {
+        let mut mirror = Mirror::default();
+        mirror.fetch(0..3, &[records(0..3, false)]).unwrap();
+        mirror.cursor = Cursor::new(0..3, mirror.stored(), BTreeSet::new());
+        (mirror.cursor.retention, mirror.now) = (retention, DAY_MS);
+        mirror
+            .cursor
+            .reposition(offsets.start, offsets.end)
+            .unwrap();
+        let outcome = mirror.fetch(offsets.clone(), first.as_slice());
+        assert_eq!(
+            (outcome, mirror.machine.log_start().0),
+            expected,
+            "{offsets:?}"
+        );
+    }
+}
+
+#[test]
 fn a_shorter_or_rewritten_source_is_a_divergence() {
     let check = |found| check_continues((4, 100), found).map_err(|it| it.state);
     assert_eq!([(4, 100), (4, 150)].map(check), [Ok(()); 2]);
