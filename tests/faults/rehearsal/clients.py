@@ -87,6 +87,7 @@ class Clients:
     def __init__(self, site: Site, history: History, seed: int) -> None:
         self.site, self.history, self.draw = site, history, random.Random(seed)
         self.poisons, self.racks = [FAILS], [""]
+        self.has_old_brokers = True
         self.sequences: Counter[tuple[str, int]] = Counter()
         self.producing, self.consuming = threading.Event(), threading.Event()
         self.threads: dict[threading.Event, list[Future]] = {}
@@ -135,6 +136,11 @@ class Clients:
         logging.getLogger(name).error("%s", error)
         self.history.errors[f"{name}: {error.name()}"] += 1
 
+    def lost_position(self, name: str, error: KafkaError) -> None:
+        """Restarts the application, if a broker of 0.2.0 may have made it see a truncation."""
+        assert self.has_old_brokers, f"{name} has lost its position: {error}"
+        raise KafkaException(error)
+
     def lifetime(self) -> Iterator[None]:
         """Applications restart every few minutes, and so depend on what the cluster has stored."""
         end = time.monotonic() + self.draw.uniform(60, 240)
@@ -144,6 +150,8 @@ class Clients:
     def records(self, name: str, messages: list[Message]) -> list[Record]:
         for message in messages:
             if message.error():
+                if message.error().code() == KafkaError._AUTO_OFFSET_RESET:
+                    self.lost_position(name, message.error())
                 self.failed(name, message.error())
         return [Record.of(message) for message in messages if not message.error()]
 
@@ -246,6 +254,7 @@ class Clients:
         with closing(Consumer(config | READER | group)) as consumer:
             revoked = threading.Event()
             consumer.subscribe([ORDERS], on_revoke=lambda *_: revoked.set())
+            ends: dict[int, int] = {}
             for _ in self.lifetime():
                 self.read_offsets(PIPELINE, consumer)
                 orders = self.records("total", consumer.consume(5000, 0.5))
@@ -253,6 +262,10 @@ class Clients:
                     return
                 if not orders:
                     continue
+                for order in orders:
+                    if order.offset < ends.get(order.partition, 0):
+                        self.lost_position("total", KafkaError(KafkaError._LOG_TRUNCATION, f"{order} came twice"))
+                    ends[order.partition] = order.offset + 1
                 producer.begin_transaction()
                 for order in orders:
                     customer = add_order(totals, order)

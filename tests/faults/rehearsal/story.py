@@ -91,6 +91,7 @@ class Story:
                 broker.start()
                 self.clients.wait_progress()
             primary.wait_until_succeeds("cluster status")
+        self.clients.has_old_brokers = False
         say(primary.run("cluster upgrade --apply").strip())
         # As in a new queue. Otherwise, a crashed worker's partitions wait until its session expires.
         primary.wait_until_succeeds(f"queue config {WORKERS} --set share.assignment.mode=all")

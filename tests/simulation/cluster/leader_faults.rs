@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
+use super::clients::{ClientContext, pause};
 use super::schedule::{
     FOLLOWER_1, FOLLOWER_2, Fault, LEADER, LinkFault, Step, after_rest, between,
 };
+use super::script::{play, until, whole};
 use super::tests::check;
 use super::{Outcome, Plan};
+use crate::sim_broker::FaultAt;
+use crate::tuning::drawn;
 
 fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
@@ -172,5 +176,37 @@ fn closed(seed: u64) -> LinkFault {
         LinkFault::Lost
     } else {
         LinkFault::Stalled
+    }
+}
+
+/// With epoch -1, librdkafka accepts stale metadata and can then see a false truncation.
+#[test]
+fn a_leaderless_partition_keeps_its_leader_epoch() {
+    own_process!(seeded);
+    let script = async |stage: ClientContext, mut turn: u64| {
+        stage.create_topic(&mut turn).await;
+        stage.write_records(&mut turn, 1).await;
+        whole(&stage).await;
+        until("there is a leader", || stage.serving().is_some()).await;
+        let leader = stage.serving().expect("there is a leader");
+        let term = stage.replica(leader).and_then(|it| it.term());
+        let follower = super::sim_cluster::host((leader + 1) % 3);
+        let mut client = stage.connect(&follower).await.expect("it runs");
+
+        stage.cluster.brokers[leader].strike(FaultAt::Kill(0));
+        loop {
+            let metadata = stage.metadata(&mut client).await.expect("it responds");
+            let partition = &metadata.topics[0].partitions[0];
+            if partition.leader_id < 0 {
+                assert!(Some(partition.leader_epoch) >= term.map(|it| it.epoch()));
+                break;
+            }
+            pause().await;
+        }
+        stage.cluster.open_gate();
+    };
+    let steps = [Step::new(Vec::new(), ms(0), ms(0)).waits()];
+    for seed in crate::seeds(1) {
+        play(seed, drawn(seed), &steps, script);
     }
 }

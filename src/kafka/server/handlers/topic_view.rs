@@ -152,17 +152,52 @@ pub(super) fn partition(
         None => {
             // Treat a partition that was deleted while this response was being built like a new
             // partition.
-            let was_led = was_led && context.controller.has_partition(id);
+            let is_new = context.controller.read(|controller| {
+                // A broker that has restarted has seen no leader of a partition that is lost.
+                let is_intact = 2 * offline.len() < replicas.len()
+                    && controller.pending_reassignment(id).is_none();
+                controller.replicas(id).is_none() || !was_led && is_intact
+            });
+            let leader_epoch = last_epoch(context, id, holders, &offline);
             PartitionView {
                 error_code: ErrorCode::LEADER_NOT_AVAILABLE,
                 leader_id: -1,
-                leader_epoch: -1,
+                leader_epoch,
                 isr,
-                awaits_first_leader: !is_broken && !was_led,
+                awaits_first_leader: !is_broken && is_new,
                 offline,
             }
         }
     }
+}
+
+/// Returns the leader epoch of a leaderless partition. It is -1 only if the terms may restart,
+/// because librdkafka then forgets its epoch (decision 13).
+fn last_epoch(
+    context: &Context,
+    id: PartitionId,
+    mut holders: Vec<BrokerId>,
+    offline: &[i32],
+) -> i32 {
+    context
+        .controller
+        .read(|controller| holders.retain(|it| !controller.is_lost(*it)));
+    match (last_led_term(context, id), &holders[..]) {
+        (Some(term), [_, _, ..]) => term.epoch(),
+        // It may be back with an empty disk. Clients ignore an epoch that is lower than theirs.
+        (Some(_), [only]) if !offline.contains(&only.0) => 0,
+        _ => -1,
+    }
+}
+
+fn last_led_term(context: &Context, id: PartitionId) -> Option<Term> {
+    // After a restart of the whole cluster, only the log shows that there was a leader.
+    let logged = context
+        .replicas
+        .get(id)
+        .and_then(|it| it.log().state().last);
+    let logged = logged.map(|last| last.term).filter(|term| *term > Term(0));
+    context.node.latest_term(id).max(logged)
 }
 
 /// Returns the broker that is expected to lead a leaderless partition once a client asks for it.
@@ -172,16 +207,10 @@ pub(super) fn provisional_leader(
     id: PartitionId,
     replicas: &[BrokerId],
 ) -> Option<BrokerId> {
-    let had_leader = match context.replicas.held(id) {
-        Some(HostedPartition::Offline(_)) => return None,
-        // After a restart of the whole cluster, only the log shows that there was a leader.
-        Some(HostedPartition::Online(replica)) => {
-            let last = replica.log().state().last;
-            last.is_some_and(|last| last.term > Term(0))
-        }
-        None => false,
-    };
+    if let Some(HostedPartition::Offline(_)) = context.replicas.held(id) {
+        return None;
+    }
     // A sole replica needs no election, so it can only be leaderless because it has failed.
-    let can_elect = replicas.len() > 1 && (had_leader || context.node.has_seen_leader(id));
+    let can_elect = replicas.len() > 1 && last_led_term(context, id).is_some();
     context.node.expected_leader(replicas).filter(|_| can_elect)
 }

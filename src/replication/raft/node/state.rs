@@ -305,7 +305,7 @@ impl Node {
     /// Returns the highest term in which a group is known to have had a leader.
     #[must_use]
     pub fn latest_term(&self, group: PartitionId) -> Option<Term> {
-        self.liveness().latest_term(group)
+        self.read_liveness().latest_term(group)
     }
 
     /// Forgets the leaders of groups that were deleted or that restart from the first term.
