@@ -30,6 +30,7 @@ mod copysets;
 pub mod error;
 mod limits;
 mod links;
+pub mod loss_preview;
 pub mod lost_majority;
 pub mod membership;
 pub mod names;

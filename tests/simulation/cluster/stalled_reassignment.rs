@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::OttlaDeclareBrokerLostRequest;
 use tokio::time::{Instant, sleep};
 
 use super::clients::{ClientContext, pause};
@@ -46,6 +48,10 @@ async fn settle(stage: &ClientContext) {
         );
         pause().await;
     }
+    next_write(stage).await;
+}
+
+async fn next_write(stage: &ClientContext) {
     let acked = || stage.history.lock().acked.len();
     let before = acked();
     until("a write is acknowledged", || acked() > before).await;
@@ -106,6 +112,53 @@ async fn lose_disk(stage: &ClientContext, seed: u64, mut turn: u64) {
     stage.cluster.open_gate();
 }
 
+/// Loses the only source of a move. Any 15 consecutive seeds cover every target and remedy.
+async fn lose_source(stage: &ClientContext, seed: u64, mut turn: u64) {
+    let to: &[i32] = [&[2][..], &[1, 2], &[2, 3]][usize::try_from(seed % 3).expect("small")];
+    stage.reassign(0, Some(vec![1]), &mut turn).await;
+    settle(stage).await;
+
+    let fail = async {
+        let is_joint = |it: usize| {
+            let replica = stage.replica(it);
+            replica.is_some_and(|it| it.group().members().voters.len() == 2)
+        };
+        until("a copy is in joint consensus", || is_joint(1)).await;
+        kill(stage, 0).await;
+    };
+    tokio::join!(stage.reassign(0, Some(to.to_vec()), &mut turn), fail);
+    sleep(Duration::from_secs(1)).await;
+
+    let remedy = seed % 5;
+    if remedy < 2 {
+        stage.reassign(0, None, &mut turn).await;
+    }
+    if remedy % 2 == 1 {
+        let request = OttlaDeclareBrokerLostRequest {
+            broker_id: 1,
+            ..Default::default()
+        };
+        loop {
+            let response = stage.any_broker(&mut turn).await.call(0, &request).await;
+            if response.is_ok_and(|it| it.error_code == ErrorCode::NONE) {
+                break;
+            }
+            pause().await;
+        }
+        // The partition must not wait for the broker's replacement.
+        next_write(stage).await;
+    }
+    stage.cluster.brokers[0].wipe();
+    stage.cluster.open_gate();
+    if remedy == 2 {
+        until("the source is back", || {
+            stage.cluster.brokers[0].running().is_some()
+        })
+        .await;
+        stage.reassign(0, None, &mut turn).await;
+    }
+}
+
 /// Kills random brokers during a random move. They restart with their data.
 async fn restart(stage: &ClientContext, mut turn: u64) {
     // Each number is a nonempty set of brokers.
@@ -132,16 +185,23 @@ async fn restart(stage: &ClientContext, mut turn: u64) {
     tokio::join!(stage.reassign(0, Some(ids(to)), &mut turn), fail);
 }
 
-async fn under_load(stage: ClientContext, seed: u64, wipes: bool, mut turn: u64) -> Vec<String> {
+#[derive(Clone, Copy)]
+enum Failure {
+    TargetDisk,
+    SourceDisk,
+    Restart,
+}
+
+async fn under_load(stage: ClientContext, seed: u64, what: Failure, mut turn: u64) -> Vec<String> {
     stage.create_topic(&mut turn).await;
     // The controller needs all its voters before a disk is lost.
     whole(&stage).await;
     let plan = Plan::new(seed, Vec::new());
     let script = async {
-        if wipes {
-            lose_disk(&stage, seed, turn).await;
-        } else {
-            restart(&stage, turn).await;
+        match what {
+            Failure::TargetDisk => lose_disk(&stage, seed, turn).await,
+            Failure::SourceDisk => lose_source(&stage, seed, turn).await,
+            Failure::Restart => restart(&stage, turn).await,
         }
         settle(&stage).await;
         // The final comparison expects a replica on every broker.
@@ -155,16 +215,22 @@ async fn under_load(stage: ClientContext, seed: u64, wipes: bool, mut turn: u64)
 #[test]
 fn a_reassignment_recovers_without_data_loss_after_a_needed_voter_loses_its_disk() {
     own_process!(seeded);
-    run(true);
+    run(Failure::TargetDisk);
+}
+
+#[test]
+fn a_move_from_one_replica_recovers_from_a_copy_after_the_source_loses_its_disk() {
+    own_process!(seeded);
+    run(Failure::SourceDisk);
 }
 
 #[test]
 fn a_reassignment_completes_after_restarts_during_the_membership_change() {
     own_process!(seeded);
-    run(false);
+    run(Failure::Restart);
 }
 
-fn run(wipes: bool) {
+fn run(what: Failure) {
     let step = |faults| Step::new(faults, Duration::ZERO, Duration::ZERO);
     let steps = [
         step(vec![(Duration::ZERO, Fault::SetLatency(ONE_WAY_MS))]),
@@ -174,7 +240,7 @@ fn run(wipes: bool) {
         step(Vec::new()).waits(),
     ];
     for seed in crate::seeds(4) {
-        let script = move |stage: ClientContext, turn: u64| under_load(stage, seed, wipes, turn);
+        let script = move |stage: ClientContext, turn: u64| under_load(stage, seed, what, turn);
         let violations = play(seed, drawn(seed), &steps, script);
         assert!(violations.is_empty(), "seed {seed}: {violations:#?}");
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use ottla_base::ids::{PartitionId, PartitionIndex, RaftIndex, ReplicaId, TopicId};
+use ottla_base::ids::{Incarnation, PartitionId, PartitionIndex, RaftIndex, ReplicaId, TopicId};
 use ottla_flush::blocking::on_disk;
 use ottla_log::TOPICS;
 use ottla_log::disk::{Disk, Lane};
@@ -48,6 +48,8 @@ pub(crate) struct ReconcilerState {
     again: Option<RetryBackoff>,
     /// The replica id of each partition that has exactly one replica.
     only_replicas: BTreeMap<PartitionId, ReplicaId>,
+    /// The first incarnation that the metadata at `seen` had not allocated.
+    next_incarnation: Option<Incarnation>,
     /// Publishes the reason why this broker must shut down: it was removed from the cluster, or its
     /// id is registered with a different data directory.
     expelled: watch::Sender<Option<String>>,
@@ -63,6 +65,7 @@ impl ReconcilerState {
             has_more_left: false,
             again: None,
             only_replicas: BTreeMap::new(),
+            next_incarnation: None,
             expelled,
         }
     }
@@ -132,10 +135,11 @@ pub(crate) async fn run(
 /// reconciles all partitions.
 pub async fn reconcile(partitions: &Partitions, reconciled: &mut ReconcilerState) {
     let again = partitions.controller.take_reconcile_requests();
-    let (version, touched) = partitions.controller.read(|controller| {
+    let (version, touched, next_incarnation) = partitions.controller.read(|controller| {
         (
             controller.version(),
             controller.partitions_changed_since(reconciled.seen),
+            controller.next_incarnation(),
         )
     });
     let mut scope = touched.and(again);
@@ -153,6 +157,9 @@ pub async fn reconcile(partitions: &Partitions, reconciled: &mut ReconcilerState
     partitions.clear_deleted_leaders(&scope);
     partitions.deleted_terms.lock().set_topics(&scope, topics);
     partitions.clear_replaced_leaders(&scope, &mut reconciled.only_replicas);
+    if let Some(first_new) = reconciled.next_incarnation.replace(next_incarnation) {
+        partitions.clear_recovered_leaders(&scope, first_new);
+    }
     let mut wanted = partitions.assigned_partitions(&scope);
     let gone: Vec<PartitionId> = partitions
         .replicas
@@ -336,6 +343,19 @@ impl Partitions {
             .map(|(id, _)| id)
             .collect();
         self.node.forget(&replaced);
+    }
+
+    /// Clears the cached leaders of partitions that were just recovered, because an empty copy
+    /// may restart from a lower term.
+    fn clear_recovered_leaders(&self, scope: &PartitionScope, first_new: Incarnation) {
+        let mut recovered = self.node.groups_with_seen_leader(scope);
+        self.controller.read(|controller| {
+            recovered.retain(|id| {
+                matches!(controller.initial_replicas(*id), Some([it]) if it.incarnation >= first_new)
+            });
+        });
+        recovered.retain(|id| self.node.leader(*id).is_none());
+        self.node.forget(&recovered);
     }
 
     /// Returns the reason if this broker has been removed from the cluster or replaced.

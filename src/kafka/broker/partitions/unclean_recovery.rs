@@ -69,9 +69,9 @@ enum RecoveryReason {
     /// The other voters have lost their disks. `has_all` is set if the survivors are known to have
     /// all acknowledged records.
     Outnumbered { has_all: bool },
-    /// The target of a reduction to one replica has lost its disk, and may already have been the
-    /// only voter. An older log is better than restarting empty, as a single replica does.
-    SoleVoterLost,
+    /// The replicas that had, or may have had, the latest records are all gone. An older log is
+    /// better than restarting empty, as a single replica does.
+    VotersLost,
 }
 
 /// A partition that needs recovery.
@@ -131,7 +131,9 @@ impl Partitions {
                         ),
                     )
                 });
-                given_up.chain(outnumbered).collect()
+                let copies = controller.without_holders();
+                let copies = copies.map(|(id, left)| (id, (RecoveryReason::VotersLost, left)));
+                given_up.chain(outnumbered).chain(copies).collect()
             });
         found.retain(|_, (_, left)| left.iter().any(|replica| replica.broker == self.node.me()));
         let others = moving.iter().filter(|id| !found.contains_key(id));
@@ -145,7 +147,7 @@ impl Partitions {
                 && let Some(replica) = self.replicas.get(id)
                 && replica.group().members().voters.iter().any(is_lost)
             {
-                reason = RecoveryReason::SoleVoterLost;
+                reason = RecoveryReason::VotersLost;
             }
             let loss = QuorumLoss {
                 reason,
@@ -315,14 +317,25 @@ impl Partitions {
         // A leader without a quorum recovers immediately: it has every committed entry, and no
         // other replica can be elected. Waiting would never end, because new replicas acknowledge
         // the leader before they become voters, which makes the partition look healthy.
+        let (leads, voters) = (
+            replica.group().term().is_some(),
+            replica.group().members().voters,
+        );
+        drop(replica);
         if loss.reason != RecoveryReason::GivenUp
             && loss.stalled.is_none()
-            && replica.group().term().is_some()
-            && lacks_quorum(&replica.group().members().voters, left)
+            && leads
+            && lacks_quorum(&voters, left)
         {
             return Ok(log.state().last);
         }
-        drop(replica);
+        let is_stalled = loss.stalled.is_some()
+            || leads
+                && self.controller.read(|controller| {
+                    let mut present = controller.group_replicas(id);
+                    present.retain(|it| !controller.is_lost(it.broker));
+                    lacks_quorum(&voters, &present)
+                });
 
         let mut links = Vec::new();
         for other in left.iter().filter(|other| **other != me) {
@@ -350,11 +363,10 @@ impl Partitions {
                 return Err("the membership may still change".to_owned());
             }
         }
-        // The leader of a stalled reassignment keeps its lease, although it cannot commit.
-        let is_stalled = |broker| broker == me.broker && loss.stalled.is_some();
+        // Replicas that do not vote can keep a leader's lease alive, although it cannot commit.
         if let Some((leader, _)) = ends
             .iter()
-            .find(|(broker, end)| end.serves && !is_stalled(**broker))
+            .find(|(broker, end)| end.serves && !(is_stalled && **broker == me.broker))
         {
             look.unserved = None;
             return Err(format!(
@@ -367,7 +379,7 @@ impl Partitions {
         match best_survivor(&ends) {
             Some(best) if best == self.node.me() => Ok(ends[&best].last),
             // A follower would defer to this leader. The controller accepts only one recovery.
-            Some(best) if loss.stalled.is_some() && ends[&best].last == ends[&me.broker].last => {
+            Some(best) if is_stalled && ends[&best].last == ends[&me.broker].last => {
                 Ok(ends[&best].last)
             }
             Some(better) => Err(format!(
@@ -423,7 +435,7 @@ fn stall_reason(
         .last()
         .is_some_and(|new| new.len() == 1 && !has_half(new))
     {
-        RecoveryReason::SoleVoterLost
+        RecoveryReason::VotersLost
     } else {
         RecoveryReason::Outnumbered { has_all: false }
     }
@@ -452,9 +464,9 @@ fn log_recovery(partition: PartitionId, why: RecoveryReason, last: Option<LogId>
             "most replicas of a partition with page-cache durability have lost data: recovering from this broker's \
              log; acknowledged records may be lost"
         ),
-        RecoveryReason::SoleVoterLost => tracing::error!(
+        RecoveryReason::VotersLost => tracing::error!(
             %partition, ?last,
-            "a partition was reduced to one replica, which has lost its disk: recovering from this broker's \
+            "a partition has lost all its voters during a reassignment or a rebuild: recovering from this broker's \
              older log; acknowledged records may be lost"
         ),
         RecoveryReason::GivenUp => tracing::error!(

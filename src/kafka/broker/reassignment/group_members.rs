@@ -125,6 +125,8 @@ fn rank_controller_voters(
 #[derive(Clone, PartialEq, Eq)]
 struct TargetReplicas {
     replicas: Vec<ReplicaId>,
+    /// The voters to reach first, if some of `replicas` cannot catch up.
+    interim_voters: Option<BTreeSet<ReplicaId>>,
     /// The controller log index at which the ongoing reassignment started, or `None` if there is no
     /// reassignment.
     since: Option<RaftIndex>,
@@ -271,6 +273,7 @@ impl Reassignment {
             let replicas = controller.replicas(id)?.to_vec();
             Some(TargetReplicas {
                 replicas,
+                interim_voters: controller.interim_voters(id),
                 since: controller
                     .pending_reassignment(id)
                     .map(|moving| moving.since),
@@ -365,10 +368,12 @@ impl Reassignment {
             .cleaned()
             .map(|(upto, _)| upto);
         let cleaned = cleaned.filter(|upto| *upto > replica.watermarks().log_start);
+        let voters = target.interim_voters.unwrap_or_else(|| wanted.clone());
         let goal = TargetMembers {
+            voters: &voters,
+            all: &wanted,
             preferred: target.replicas.first().copied(),
             cleaned,
-            ..TargetMembers::of(&wanted)
         };
         if !reconcile_membership(&self.node, group, Some(replica), members, &goal).await {
             return Progress::Moving;
@@ -376,7 +381,7 @@ impl Reassignment {
         match target.since {
             // Report completion only once the new membership is committed. Brokers then delete the
             // old replicas, so an election must not be able to undo the change.
-            Some(since) if members.is_committed => Progress::Settled(id, wanted, since),
+            Some(since) if members.is_committed => Progress::Settled(id, voters, since),
             Some(_) => Progress::Moving,
             None => Progress::Idle,
         }
@@ -409,7 +414,7 @@ impl Reassignment {
 enum Progress {
     /// More steps are needed.
     Moving,
-    /// The group has these members, which completes the reassignment requested at this index.
+    /// The group has these voters, as the reassignment requested at this index requires.
     Settled(PartitionId, BTreeSet<ReplicaId>, RaftIndex),
     /// Nothing is left to do.
     Idle,

@@ -77,7 +77,7 @@ impl ClusterMetadata {
                 .replicas_on(broker)
                 .chain(to_go.filter(|(_, replica)| replica.broker == broker))
                 .collect();
-            records.extend(self.replacements(&lost, incarnation.next()));
+            records.extend(self.replacements(&lost, incarnation.next(), false));
         }
 
         if forgotten || known.and_then(|known| known.endpoints.as_ref()) != Some(endpoints) {
@@ -147,51 +147,58 @@ impl ClusterMetadata {
     }
 
     /// Returns the records that give a new incarnation to each replica that has lost acknowledged
-    /// entries. A replica that was already being removed is dropped instead, and one that no longer
-    /// belongs to its partition is skipped.
+    /// entries. A replica that was already being removed is dropped instead, unless it is the only
+    /// source. One that no longer belongs to its partition is skipped.
     #[must_use]
     pub fn decide_replace_replicas(&self, forgotten: &[(PartitionId, ReplicaId)]) -> Vec<Record> {
-        self.replacements(forgotten, self.next_incarnation)
+        self.replacements(forgotten, self.next_incarnation, true)
     }
 
     fn replacements(
         &self,
         forgotten: &[(PartitionId, ReplicaId)],
         mut incarnation: Incarnation,
+        has_files: bool,
     ) -> Vec<Record> {
         let mut records = Vec::with_capacity(forgotten.len());
         for &(partition, old) in forgotten {
-            if self
-                .replicas(partition)
-                .is_some_and(|replicas| replicas.contains(&old))
-            {
-                let new = ReplicaId {
-                    broker: old.broker,
-                    incarnation,
-                };
-                let replaced = Record::ReplicaReplaced {
-                    partition,
-                    old,
-                    new,
-                };
-                if let Some(all) = self.before_reduction(partition) {
-                    // The replacement of a sole target replica records no lost voter, so nothing
-                    // would restore the quorum. Suspend the reassignment around it.
-                    let assign = |replicas| Record::ReplicasChanged {
-                        partition,
-                        replicas,
-                    };
-                    records.extend([assign(all), replaced, assign(vec![new])]);
-                } else {
-                    records.push(replaced);
-                }
-                incarnation = incarnation.next();
-            } else if self.group_replicas(partition).contains(&old) {
-                records.push(Record::ReplicaDropped {
-                    partition,
-                    replica: old,
-                });
+            if !self.group_replicas(partition).contains(&old) {
+                continue;
             }
+            let new = ReplicaId { incarnation, ..old };
+            let replaced = Record::ReplicaReplaced {
+                partition,
+                old,
+                new,
+            };
+            let dropped = Record::ReplicaDropped {
+                partition,
+                replica: old,
+            };
+            let assign = |replicas| Record::ReplicasChanged {
+                partition,
+                replicas,
+            };
+            let targets = self.replicas(partition).unwrap_or_default();
+            if !targets.contains(&old) {
+                if !has_files || self.holders(partition) != [old.broker] {
+                    records.push(dropped);
+                    continue;
+                }
+                // What is left of the only source may be more than any copy has.
+                let all = [targets, &[old]].concat();
+                records.extend([assign(all), replaced, assign(targets.to_vec())]);
+            } else if let Some(all) = self.before_reduction(partition) {
+                // The replacement of a sole target replica records no lost voter, so nothing would
+                // restore the quorum. Suspend the reassignment around it.
+                records.extend([assign(all), replaced, assign(vec![new])]);
+            } else if self.returns_to_one_replica(partition) {
+                // Here only dropping it records the lost voter.
+                records.extend([assign(vec![new]), dropped]);
+            } else {
+                records.push(replaced);
+            }
+            incarnation = incarnation.next();
         }
         records
     }

@@ -19,7 +19,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex, RaftIndex, ReplicaId};
+use ottla_base::ids::{BrokerId, Incarnation, PartitionId, PartitionIndex, RaftIndex, ReplicaId};
 
 use super::error::{ControllerError, ErrorKind};
 use super::pending_reassignment::PendingReassignment;
@@ -101,6 +101,33 @@ impl ClusterMetadata {
         })
     }
 
+    /// Returns the partitions that have only unfinished or abandoned copies left, each with those
+    /// copies. The quorum counts miss them, because they take abandoned copies for voters.
+    pub fn without_holders(&self) -> impl Iterator<Item = (PartitionId, Vec<ReplicaId>)> {
+        let moving = self.moving.keys();
+        moving.filter_map(|id| Some((*id, self.copies_without_holder(*id)?)))
+    }
+
+    fn copies_without_holder(&self, partition: PartitionId) -> Option<Vec<ReplicaId>> {
+        let moving = self.moving.get(&partition)?;
+        if self.without_majority.contains_key(&partition)
+            || self.iter_holders(partition).any(|it| !self.is_lost(it))
+        {
+            return None;
+        }
+        let lost_voters = moving.lost_voters.iter().map(|it| it.broker);
+        let mut sources = self.iter_holders(partition).chain(lost_voters);
+        // The loss of a sole voter needs no operator, as a single replica even restarts empty.
+        let before = moving.original_replicas.as_deref();
+        let was_alone =
+            before.or(self.replicas(partition))?.len() == 1 || moving.lost_voters.len() == 1;
+        let mut copies = self.group_replicas(partition);
+        copies.retain(|it| !self.is_lost(it.broker));
+        sources
+            .any(|it| was_alone || self.is_lost(it))
+            .then_some(copies)
+    }
+
     /// Returns whether an operator has declared `broker` permanently lost, which invalidates the
     /// data in its directory.
     #[must_use]
@@ -171,7 +198,10 @@ impl ClusterMetadata {
 
     /// Returns a partition's surviving replicas if at least half of its voters are permanently
     /// lost.
-    fn survivors_if_quorum_lost(&self, partition: PartitionId) -> Option<Vec<ReplicaId>> {
+    pub(super) fn survivors_if_quorum_lost(
+        &self,
+        partition: PartitionId,
+    ) -> Option<Vec<ReplicaId>> {
         let nothing = PendingReassignment::default();
         let moving = self.moving.get(&partition).unwrap_or(&nothing);
         let is_left = |replica: &ReplicaId| !self.is_lost(replica.broker);
@@ -211,6 +241,7 @@ impl ClusterMetadata {
                     None => self.remaining_after_disk_failures(*partition),
                 };
                 left.map(|left| left.replicas)
+                    .or_else(|| self.copies_without_holder(*partition))
             };
             self.survivors(*partition)
                 .map(<[_]>::to_vec)
@@ -218,20 +249,56 @@ impl ClusterMetadata {
                 .is_some_and(|left| left.contains(old))
         };
 
-        let mut incarnation = self.next_incarnation;
-        let refounded = partitions.iter().filter(is_left).map(|&(partition, old)| {
-            let new = ReplicaId {
-                broker: old.broker,
-                incarnation,
-            };
-            incarnation = incarnation.next();
-            Record::ReplicaRefounded {
-                partition,
-                old,
-                new,
-            }
+        let mut next = self.next_incarnation;
+        let recoverable = partitions.iter().filter(is_left);
+        recoverable
+            .flat_map(|&(partition, old)| self.recovery_records(partition, old, &mut next))
+            .collect()
+    }
+
+    /// Returns the records that recover a partition from `old`.
+    ///
+    /// [`Record::ReplicaRefounded`] alone deletes the other replicas that are being removed, and
+    /// hides `old` from clients if it is one of them. They are therefore made targets for a moment,
+    /// and so stay until the real targets have caught up.
+    fn recovery_records(
+        &self,
+        partition: PartitionId,
+        old: ReplicaId,
+        next: &mut Incarnation,
+    ) -> Vec<Record> {
+        let mut renew = |replica: ReplicaId| ReplicaId {
+            incarnation: std::mem::replace(next, next.next()),
+            ..replica
+        };
+        let assign = |replicas| Record::ReplicasChanged {
+            partition,
+            replicas,
+        };
+        let new = renew(old);
+        let mut targets = self.replicas(partition).unwrap_or_default().to_vec();
+        let mut departing = self.group_replicas(partition);
+        departing.retain(|it| *it != old && !targets.contains(it) && !self.is_lost(it.broker));
+
+        let (mut records, mut kept) = (Vec::new(), Vec::new());
+        if let Some(target) = targets.iter_mut().find(|it| **it == old) {
+            *target = new;
+        } else {
+            records.push(assign([&targets[..], &[old]].concat()));
+            kept.push(new);
+        }
+        records.push(Record::ReplicaRefounded {
+            partition,
+            old,
+            new,
         });
-        refounded.collect()
+        if targets != [new] {
+            kept.extend(departing.into_iter().map(renew));
+        }
+        if !kept.is_empty() {
+            records.extend([assign([&targets[..], &kept].concat()), assign(targets)]);
+        }
+        records
     }
 
     pub(super) fn mark_broker_lost(&mut self, broker: BrokerId) -> bool {
@@ -693,6 +760,7 @@ mod tests {
             None,
             "the partition is recovered only once"
         );
+        assert_eq!(controller.holders(partition(0)), [BrokerId(3)]);
         let moving = controller
             .pending_reassignment(partition(0))
             .expect("the reassignment is in progress");

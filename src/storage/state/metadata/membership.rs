@@ -77,9 +77,24 @@ impl ClusterMetadata {
             .map(|it| it.broker)
     }
 
-    /// Returns the record that completes the reassignment requested at index `since`, given that
-    /// the Raft group now consists of `replicas`. Returns no records if the reassignment is already
-    /// complete or has been superseded.
+    /// Returns the voters that a recovered partition can have for now, if brokers that were declared
+    /// lost would otherwise keep its other replicas from becoming voters.
+    #[must_use]
+    pub fn interim_voters(&self, partition: PartitionId) -> Option<BTreeSet<ReplicaId>> {
+        let moving = self.moving.get(&partition)?;
+        let is_missing = |it: &ReplicaId| moving.adding.contains(it) && self.is_lost(it.broker);
+        let missing = moving.adding.iter().filter(|it| is_missing(it)).count();
+        let is_held_back = moving.original_replicas.is_none()
+            && moving.lost_voters.is_empty()
+            && !self.without_majority.contains_key(&partition)
+            && (1..moving.adding.len()).contains(&missing);
+        let targets = self.replicas(partition)?.iter().copied();
+        is_held_back.then(|| targets.filter(|it| !is_missing(it)).collect())
+    }
+
+    /// Returns the records that complete the reassignment requested at index `since`, or its step
+    /// to the [interim voters](Self::interim_voters), given that `replicas` are now the voters.
+    /// Returns no records if the reassignment is already complete or has been superseded.
     #[must_use]
     pub fn decide_settled(
         &self,
@@ -88,13 +103,20 @@ impl ClusterMetadata {
         since: RaftIndex,
     ) -> Vec<Record> {
         let wanted = self.replicas(partition).unwrap_or_default();
-        let is_so = wanted.iter().copied().collect::<BTreeSet<_>>() == *replicas;
-        if !is_so
-            || self
-                .moving
-                .get(&partition)
-                .is_none_or(|moving| moving.since != since)
-        {
+        let Some(moving) = self.moving.get(&partition).filter(|it| it.since == since) else {
+            return Vec::new();
+        };
+        if self.interim_voters(partition).as_ref() == Some(replicas) {
+            // A replica that is removed and assigned again no longer counts as being added.
+            let mut others = wanted.to_vec();
+            others.retain(|it| !(moving.adding.contains(it) && replicas.contains(it)));
+            let assign = |replicas| Record::ReplicasChanged {
+                partition,
+                replicas,
+            };
+            return vec![assign(others), assign(wanted.to_vec())];
+        }
+        if wanted.iter().copied().collect::<BTreeSet<_>>() != *replicas {
             return Vec::new();
         }
         vec![Record::ReplicasSettled {
@@ -194,6 +216,18 @@ impl ClusterMetadata {
                     .iter()
                     .all(|it| it.broker == target.broker)
         })
+    }
+
+    /// Returns whether a partition has one target replica, and is still shedding the copies of a
+    /// reassignment that was canceled or that has lost its other replicas.
+    pub(super) fn returns_to_one_replica(&self, partition: PartitionId) -> bool {
+        let (Some(moving), Some([target])) =
+            (self.moving.get(&partition), self.replicas(partition))
+        else {
+            return false;
+        };
+        moving.original_replicas.is_none()
+            || (!moving.removing.is_empty() && self.holders(partition) == [target.broker])
     }
 
     pub(super) fn change_replicas(
