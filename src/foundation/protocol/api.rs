@@ -237,7 +237,7 @@ apis! {
     /// Starts compaction of the partitions that a broker leads.
     OttlaCompactTopic = 20003: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Declares a broker permanently lost.
-    OttlaDeclareBrokerLost = 20004: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    OttlaDeclareBrokerLost = 20004: 0..=1, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Counts the cluster's partitions and lists the unhealthy ones.
     OttlaDescribeHealth = 20005: 0..=1, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Returns the delivery state of a share group.

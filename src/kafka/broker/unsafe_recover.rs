@@ -7,7 +7,7 @@
 //! rejected. With an empty directory, it joins as a new broker. Partitions are recovered later,
 //! once the brokers are running (`broker/partitions/unclean_recovery`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_base::flaws::Flaws;
@@ -19,8 +19,8 @@ use ottla_log::repair::{ExaminedLog, examine};
 use ottla_log::{Log, LogConfig, LogError, PreviousShutdown};
 use ottla_raft::unclean_recovery::{logged_voters, recover_as_only_voter, stored_voters};
 use ottla_state::metadata::brokers::BOOTSTRAP_INCARNATION;
+use ottla_state::metadata::loss_preview::LossOutcome;
 use ottla_state::metadata::{ClusterMetadata, record};
-use ottla_state::{CommittedEntry, Payload, StateMachine as _};
 
 use crate::identity::{Identity, IdentityError};
 use crate::repair::replay_controller_log;
@@ -49,6 +49,9 @@ pub struct RecoveryPlan {
     pub recovered: Vec<(NamedPartition, Vec<BrokerId>)>,
     /// Partitions without a surviving replica.
     pub gone: Vec<NamedPartition>,
+    /// The outcome of each partition in `recovered` and `gone`.
+    #[doc(hidden)]
+    pub outcomes: BTreeMap<NamedPartition, LossOutcome>,
 }
 
 /// An error that prevents an unsafe recovery.
@@ -208,33 +211,18 @@ fn plan(
         ));
     }
 
-    let mut after = controller.clone();
-    let new = ReplicaId {
-        broker: me,
-        incarnation: Incarnation(u64::MAX - 1),
-    };
     let lost: Vec<BrokerId> = lost.into_iter().collect();
-    apply_entry(
-        &mut after,
-        &record::encode_entry(&controller.decide_lost(&lost, new)),
-    )?;
-    let named = |id: PartitionId| {
-        let topic = after
-            .topic_by_id(id.topic)
-            .map_or_else(|| id.topic.to_string(), |topic| topic.name.clone());
-        (topic, id.partition.0)
-    };
-    let (mut refounded, mut gone) = (Vec::new(), Vec::new());
-    for (id, survivors) in after.without_majority() {
-        match survivors.is_empty() {
-            true => gone.push(named(id)),
-            false => refounded.push((
-                named(id),
-                survivors.iter().map(|replica| replica.broker).collect(),
-            )),
+    let (mut recovered, mut gone, mut outcomes) = (Vec::new(), Vec::new(), BTreeMap::new());
+    for loss in controller.preview_loss(&lost) {
+        let named = (loss.topic, loss.id.partition.0);
+        outcomes.extend(loss.outcome.map(|outcome| (named.clone(), outcome)));
+        match loss.outcome {
+            Some(LossOutcome::Lost) => gone.push(named),
+            Some(_) => recovered.push((named, loss.survivors)),
+            None => {}
         }
     }
-    let whole = after.partition_count() - refounded.len() - gone.len();
+    let whole = controller.partition_count() - outcomes.len();
     let cluster_id = identity.cluster_id.clone();
     Ok(RecoveryPlan {
         me,
@@ -243,21 +231,10 @@ fn plan(
         lost,
         left,
         whole,
-        recovered: refounded,
+        recovered,
         gone,
+        outcomes,
     })
-}
-
-fn apply_entry(controller: &mut ClusterMetadata, entry: &[u8]) -> Result<(), RecoverError> {
-    let id = LogId {
-        term: ottla_base::ids::Term(0),
-        index: controller.version().next(),
-    };
-    let folded = controller.apply(CommittedEntry {
-        id,
-        payload: Payload::Command(entry),
-    });
-    folded.map_err(|error| RecoverError::Refused(error.to_string()))
 }
 
 fn recover(

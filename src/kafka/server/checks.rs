@@ -124,7 +124,9 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
             (Describe, Cluster),
         ],
         Api::OttlaCompactTopic => &[(AlterConfigs, Topic)],
-        Api::OttlaDeclareBrokerLost => &[(AlterConfigs, Cluster), (Alter, Cluster)],
+        Api::OttlaDeclareBrokerLost => {
+            &[(AlterConfigs, Cluster), (Alter, Cluster), (Describe, Topic)]
+        }
         Api::OttlaBalance | Api::OttlaLink => &[(Describe, Cluster), (Alter, Cluster)],
         Api::AlterClientQuotas => &[(AlterConfigs, Cluster)],
         Api::DescribeAcls

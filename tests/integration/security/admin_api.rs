@@ -53,7 +53,7 @@ fn error_codes(client: &mut Client) -> [ErrorCode; 5] {
         client
             .ask(&OttlaDeclareBrokerLostRequest {
                 broker_id: 1,
-                validate_only: false,
+                ..Default::default()
             })
             .error_code,
     ]

@@ -159,6 +159,8 @@ message! {
         broker_id: i32 [0..],
         /// Whether to validate the request without applying it.
         validate_only: bool [0..],
+        /// The brokers whose combined loss the response should describe.
+        preview_broker_ids: Vec<i32> [1..] [ignorable],
     }
 
     /// The response to [`OttlaDeclareBrokerLostRequest`].
@@ -169,6 +171,20 @@ message! {
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
+        /// The partitions that may lose their majority, among the topics that the caller may describe.
+        partitions: Option<Vec<EndangeredPartition>> [1..] [null 1..] [ignorable],
+    }
+
+    /// A partition that may lose its majority.
+    part EndangeredPartition {
+        /// The topic name.
+        topic: Text [1..],
+        /// The partition index.
+        partition_index: i32 [1..],
+        /// 0: recovered; 1: may need recovery; 2: only unfinished copies survive; 3: no replica survives.
+        outcome: i8 [1..],
+        /// The brokers with a surviving replica.
+        survivors: Vec<i32> [1..],
     }
 }
 
@@ -483,7 +499,7 @@ message! {
         accepts_loss: bool [1..],
         /// Whether a verification checks the CRCs.
         is_deep: bool [1..],
-        /// Whether an erasure only reports what it would delete.
+        /// Whether an erasure only reports what it would delete, or a verification only the lost offsets.
         is_dry_run: bool [1..],
         /// A random number that identifies the work that the client polls.
         request_id: i64 [1..],
@@ -518,7 +534,7 @@ message! {
         tiered_bytes: i64 [0..],
         /// The size of the records that are not uploaded yet.
         pending_bytes: i64 [0..],
-        /// The most overdue partitions.
+        /// The most overdue partitions, or those that block the described restore.
         overdue: Vec<OverdueUpload> [0..],
         /// The longest time by which an upload is overdue.
         overdue_ms: i64 [0..],
@@ -559,7 +575,7 @@ message! {
         problem: Option<Text> [1..] [null 1..],
         /// The number of objects that were erased, or would be.
         objects: i64 [1..],
-        /// The names of the first of those, or the offsets whose loss was accepted.
+        /// The names of the first of those, or the offsets whose loss was found or accepted.
         notes: Vec<Text> [1..],
     }
 
@@ -585,7 +601,7 @@ message! {
         partition_index: i32 [0..],
         /// The size of the records that are not uploaded yet.
         pending_bytes: i64 [0..],
-        /// The time by which the upload is overdue.
+        /// The time by which the upload is overdue, or the age of a blocked restore's last attempt.
         overdue_ms: i64 [0..],
         /// What the upload is waiting for.
         reason: Text [0..],

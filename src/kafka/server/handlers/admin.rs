@@ -4,13 +4,15 @@
 use ottla_base::ids::BrokerId;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::admin::{
-    LagSample, OttlaCompactTopicRequest, OttlaCompactTopicResponse, OttlaDeclareBrokerLostRequest,
-    OttlaDeclareBrokerLostResponse, OttlaDescribeBrokerRequest, OttlaDescribeBrokerResponse,
-    OttlaDescribeCompactionRequest, OttlaDescribeCompactionResponse, OttlaDescribeGroupLagRequest,
-    OttlaDescribeGroupLagResponse, PartitionCompaction, RateSample, SlowRequest,
+    EndangeredPartition, LagSample, OttlaCompactTopicRequest, OttlaCompactTopicResponse,
+    OttlaDeclareBrokerLostRequest, OttlaDeclareBrokerLostResponse, OttlaDescribeBrokerRequest,
+    OttlaDescribeBrokerResponse, OttlaDescribeCompactionRequest, OttlaDescribeCompactionResponse,
+    OttlaDescribeGroupLagRequest, OttlaDescribeGroupLagResponse, PartitionCompaction, RateSample,
+    SlowRequest,
 };
 use ottla_protocol::value::Text;
-use ottla_state::access::Operation;
+use ottla_state::access::{Operation, ResourceType};
+use ottla_state::metadata::loss_preview::{LossOutcome, PartitionLoss};
 
 use super::{alter, compaction};
 use crate::call::Call;
@@ -165,12 +167,38 @@ pub async fn declare_broker_lost(
         Ok(()) => declare_lost(call, BrokerId(request.broker_id), request.validate_only).await,
         Err(code) => Err(denied(code)),
     };
+    let has_preview = result.is_ok() && !request.preview_broker_ids.is_empty();
     let (error_code, error_message) = alter::into_result(call, result);
     OttlaDeclareBrokerLostResponse {
         error_code,
         error_message,
+        partitions: has_preview.then(|| preview_loss(call, &request.preview_broker_ids)),
         ..Default::default()
     }
+}
+
+fn preview_loss(call: &Call, lost: &[i32]) -> Vec<EndangeredPartition> {
+    let context = &call.context;
+    let lost: Vec<BrokerId> = lost.iter().copied().map(BrokerId).collect();
+    let describe = |loss: PartitionLoss| {
+        // A canceled reduction leaves no trace in the metadata, even if it had changed the voters.
+        let is_stalled = || {
+            context.leader(loss.id).is_none()
+                && loss.survivors.iter().all(|it| context.is_alive(*it))
+        };
+        let outcome = loss
+            .outcome
+            .or_else(|| is_stalled().then_some(LossOutcome::AtRisk))?;
+        call.may(Operation::Describe, ResourceType::Topic, &loss.topic)
+            .then(|| EndangeredPartition {
+                topic: loss.topic.as_str().into(),
+                partition_index: loss.id.partition.0,
+                outcome: outcome as i8,
+                survivors: loss.survivors.iter().map(|it| it.0).collect(),
+            })
+    };
+    let affected = context.controller.read(|it| it.preview_loss(&lost));
+    affected.into_iter().filter_map(describe).collect()
 }
 
 /// Declares a broker permanently lost, which discards all records that only that broker had. This

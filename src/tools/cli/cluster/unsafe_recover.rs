@@ -18,19 +18,26 @@ use ottla_cli_common::json::with_deprecated_keys;
 use ottla_cli_common::output::{print_json, print_table, print_text};
 use ottla_cli_common::{connect, notice, value};
 use ottla_client::{Client, ClientError};
+use ottla_protocol::messages::admin::EndangeredPartition;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::{IncrementalAlterConfigsRequest, OttlaDeclareBrokerLostRequest};
 use ottla_state::metadata::configs::DECLARE_LOST;
+use ottla_state::metadata::loss_preview::{LossOutcome, ReplicaRoles};
 use serde_json::json;
 
 use crate::data_dir;
 
-const RECOVERED: &str = "recovered from the longest surviving log";
-const INCOMPLETE: &str = "INCOMPLETE: only unfinished copies survive, which may be empty";
-const AT_RISK: &str = "may lose records if it had already switched to its new replicas";
+/// The partitions that may lose their majority, each with its outcome and its surviving brokers.
+type Outcomes = BTreeMap<NamedPartition, (LossOutcome, Vec<BrokerId>)>;
 
-/// The outcomes that replace [`RECOVERED`] for partitions that are being reassigned.
-type Warnings = BTreeMap<NamedPartition, &'static str>;
+const fn describe(outcome: LossOutcome) -> &'static str {
+    match outcome {
+        LossOutcome::Recovered => "recovered from the longest surviving log",
+        LossOutcome::AtRisk => "may lose records if it had already switched to its new replicas",
+        LossOutcome::Incomplete => "INCOMPLETE: only unfinished copies survive, which may be empty",
+        LossOutcome::Lost => "LOST: no surviving replica",
+    }
+}
 
 /// Recover from the permanent loss of a majority of brokers (loses data).
 ///
@@ -113,52 +120,24 @@ pub fn run(args: &Args) -> Exit {
 async fn recover_running(args: &Args) -> Result<(), Failure> {
     let consent = Consent::given(!args.apply);
     let mut client = consent.connect(&args.connect).await?;
-    declare_lost(&mut client, args, true).await?;
-    let health = fetch_health(&mut client).await?;
-    // The health report omits the reassignments if its broker lags behind the controller.
-    let moving = list_reassignments(&mut client).await?;
-    let mut all = health.leaderless;
-    all.extend(health.under_replicated);
-    if !moving.is_empty() {
-        // A partition that has lost only new replicas counts as healthy.
-        all.extend(partitions(&mut client).await?);
-    }
+    let outcomes = match declare_lost(&mut client, args, true).await? {
+        Some(outcomes) => outcomes,
+        None => estimate_outcomes(&mut client, &args.lost).await?,
+    };
     let effect = format!("discard the records that only brokers {:?} have", args.lost);
     consent.review_effects(&mut client, [effect]).await?;
     if args.apply {
         declare_lost(&mut client, args, false).await?;
     }
 
-    let all: BTreeMap<_, _> = all
-        .into_iter()
-        .map(|it| ((it.topic, it.partition), it.replicas))
-        .collect();
-    let mut moving: BTreeMap<_, _> = moving
-        .into_iter()
-        .map(|it| ((it.topic, it.partition), (it.adding, it.removing)))
-        .collect();
-    let (mut refounded, mut gone, mut warnings) = (Vec::new(), Vec::new(), Warnings::new());
-    for (named, replicas) in all {
-        let (adding, removing) = moving.remove(&named).unwrap_or_default();
-        let left = without(&replicas, &args.lost);
-        if left.is_empty() {
-            gone.push(named);
-        } else if let Some(outcome) = outcome(&replicas, &adding, &removing, &args.lost) {
-            if outcome != RECOVERED {
-                warnings.insert(named.clone(), outcome);
-            }
-            refounded.push((named, left.into_iter().map(BrokerId).collect::<Vec<_>>()));
-        }
-    }
-
     if args.format == Format::Json {
-        let (refounded, gone) = partitions_as_json(&refounded, &gone, &warnings);
+        let (refounded, gone) = partitions_as_json(&outcomes);
         return print_json(&with_deprecated_keys(
             json!({"applied": args.apply, "lost": args.lost, "recovered": refounded, "unrecoverable": gone}),
             &[("recovered", "refounded"), ("unrecoverable", "gone")],
         ));
     }
-    print_partition_outcomes(&refounded, &gone, &warnings)?;
+    print_partition_outcomes(&outcomes)?;
     print_text(match args.apply {
         true => {
             "Done. The recovered partitions will be available in a few seconds. A broker that was \
@@ -173,45 +152,62 @@ async fn recover_running(args: &Args) -> Result<(), Failure> {
     })
 }
 
-/// Returns the outcome for a partition that has a surviving replica, or `None` if both its old and
-/// its new replica set keep a majority. `replicas` is the union of the two sets.
-fn outcome(
-    replicas: &[i32],
-    adding: &[i32],
-    removing: &[i32],
-    lost: &[i32],
-) -> Option<&'static str> {
-    let lacks_majority = |set: &[i32]| 2 * without(set, lost).len() <= set.len();
-    let old = without(replicas, adding);
-    if without(&old, lost).is_empty() {
-        Some(INCOMPLETE)
-    } else if lacks_majority(&old) {
-        Some(RECOVERED)
-    } else {
-        // The metadata does not show how far the membership change got.
-        lacks_majority(&without(replicas, removing)).then_some(AT_RISK)
+/// Derives the outcomes from what older brokers report, which omits rebuilds and canceled
+/// reassignments.
+async fn estimate_outcomes(client: &mut Client, lost: &[i32]) -> Result<Outcomes, Failure> {
+    let health = fetch_health(client).await?;
+    // The health report omits the reassignments if its broker lags behind the controller.
+    let moving = list_reassignments(client).await?;
+    let mut all = health.leaderless;
+    all.extend(health.under_replicated);
+    if !moving.is_empty() {
+        // A partition that has lost only new replicas counts as healthy.
+        all.extend(partitions(client).await?);
     }
+    let moving: BTreeMap<_, _> = moving
+        .into_iter()
+        .map(|it| ((it.topic, it.partition), (it.adding, it.removing)))
+        .collect();
+
+    let is_lost = |broker: BrokerId| lost.contains(&broker.0);
+    let outcomes = all.into_iter().filter_map(|it| {
+        let named = (it.topic, it.partition);
+        let (adding, removing) = moving.get(&named).cloned().unwrap_or_default();
+        let roles = ReplicaRoles {
+            targets: without(&it.replicas, &removing),
+            removing: without(&removing, &[]),
+            holders: without(&it.replicas, &adding),
+            lost_voters: 0,
+        };
+        Some((named, (roles.outcome(is_lost)?, roles.survivors(is_lost))))
+    });
+    Ok(outcomes.collect())
 }
 
-fn without(brokers: &[i32], others: &[i32]) -> Vec<i32> {
-    let brokers = brokers.iter().copied();
-    brokers.filter(|it| !others.contains(it)).collect()
+fn without(brokers: &[i32], others: &[i32]) -> Vec<BrokerId> {
+    let brokers = brokers.iter().filter(|it| !others.contains(it));
+    brokers.copied().map(BrokerId).collect()
 }
 
+/// Returns the outcomes if this is a validation, and the controller can predict them.
 async fn declare_lost(
     client: &mut Client,
     args: &Args,
     validate_only: bool,
-) -> Result<(), Failure> {
+) -> Result<Option<Outcomes>, Failure> {
+    let mut endangered = None;
     for &broker_id in &args.lost {
+        let previews = validate_only && args.lost.last() == Some(&broker_id);
         // The controller is the broker best placed to tell whether the lost one is still running.
         let request = OttlaDeclareBrokerLostRequest {
             broker_id,
             validate_only,
+            preview_broker_ids: args.lost.iter().copied().filter(|_| previews).collect(),
         };
         let response = match client.call_controller(&request).await {
             Err(ClientError::Version { .. }) => {
-                return declare_lost_by_config(client, args, validate_only).await;
+                declare_lost_by_config(client, args, validate_only).await?;
+                return Ok(None);
             }
             response => response?,
         };
@@ -221,8 +217,14 @@ async fn declare_lost(
             response.error_code,
             response.error_message.as_deref(),
         )?;
+        endangered = response.partitions;
     }
-    Ok(())
+    let entry = |it: EndangeredPartition| {
+        let named = (it.topic.to_string(), it.partition_index);
+        let survivors = it.survivors.into_iter().map(BrokerId).collect();
+        (named, (LossOutcome::from_code(it.outcome), survivors))
+    };
+    Ok(endangered.map(|all| all.into_iter().map(entry).collect()))
 }
 
 async fn declare_lost_by_config(
@@ -282,7 +284,7 @@ fn print(plan: &RecoveryPlan, applied: bool, format: Format) -> Result<(), Failu
         ids(&plan.lost),
         ids(&plan.left)
     ))?;
-    print_partition_outcomes(&plan.recovered, &plan.gone, &Warnings::new())?;
+    print_partition_outcomes(&outcomes_of(plan))?;
     print_text(&format!(
         "Majority intact: {}. Recovered from surviving replicas (records that only the lost \
          brokers had are gone): {}. No surviving replica: {}.\n",
@@ -290,11 +292,6 @@ fn print(plan: &RecoveryPlan, applied: bool, format: Format) -> Result<(), Failu
         counted(plan.recovered.len(), "partition"),
         counted(plan.gone.len(), "partition")
     ))?;
-    if !plan.recovered.is_empty() {
-        print_text(
-            "A surviving replica that was still being added or rebuilt may be incomplete or empty.\n",
-        )?;
-    }
     let next = match applied {
         true => {
             "Done. Start this broker, then the other survivors. A broker that was declared lost is \
@@ -310,61 +307,44 @@ fn print(plan: &RecoveryPlan, applied: bool, format: Format) -> Result<(), Failu
     print_text(next)
 }
 
+fn outcomes_of(plan: &RecoveryPlan) -> Outcomes {
+    let gone = plan.gone.iter().map(|named| (named.clone(), Vec::new()));
+    let all = plan.recovered.iter().cloned().chain(gone);
+    all.map(|(named, left)| (named.clone(), (plan.outcomes[&named], left)))
+        .collect()
+}
+
 /// Prints the recovery outcome of each partition that has lost its majority.
-fn print_partition_outcomes(
-    refounded: &[(NamedPartition, Vec<BrokerId>)],
-    gone: &[NamedPartition],
-    warnings: &Warnings,
-) -> Result<(), Failure> {
-    let rows = outcome_rows(refounded, gone, warnings);
-    if rows.is_empty() {
+fn print_partition_outcomes(outcomes: &Outcomes) -> Result<(), Failure> {
+    if outcomes.is_empty() {
         return Ok(());
     }
+    let rows = outcomes.iter().map(|((topic, index), (outcome, left))| {
+        let what = describe(*outcome).to_owned();
+        [topic.clone(), index.to_string(), what, ids(left)]
+    });
+    let rows: Vec<_> = rows.collect();
     print_table(["TOPIC", "PARTITION", "OUTCOME", "SURVIVORS"], &rows)?;
     print_text("\n")
 }
 
-fn outcome_rows(
-    refounded: &[(NamedPartition, Vec<BrokerId>)],
-    gone: &[NamedPartition],
-    warnings: &Warnings,
-) -> Vec<[String; 4]> {
-    let recovered = refounded.iter().map(|(named, left)| {
-        let what = warnings.get(named).copied().unwrap_or(RECOVERED);
-        (named, what, ids(left))
-    });
-    let lost = gone
-        .iter()
-        .map(|named| (named, "LOST: no surviving replica", ids(&[])));
-    let mut outcomes: Vec<_> = recovered.chain(lost).collect();
-    outcomes.sort();
-    outcomes
-        .into_iter()
-        .map(|((topic, index), what, left)| {
-            [topic.clone(), index.to_string(), what.to_owned(), left]
-        })
-        .collect()
-}
-
-fn partitions_as_json(
-    refounded: &[(NamedPartition, Vec<BrokerId>)],
-    gone: &[NamedPartition],
-    warnings: &Warnings,
-) -> (Vec<serde_json::Value>, Vec<serde_json::Value>) {
-    let refounded = refounded.iter().map(|((topic, partition), left)| {
-        let mut entry = with_deprecated_keys(
-            json!({"topic": topic, "partition": partition, "surviving_replicas": numbers(left)}),
-            &[("surviving_replicas", "left_on")],
-        );
-        if let Some(warning) = warnings.get(&(topic.clone(), *partition)) {
-            entry["warning"] = json!(warning);
+/// Returns the partitions with a surviving replica, and those without.
+fn partitions_as_json(outcomes: &Outcomes) -> (Vec<serde_json::Value>, Vec<serde_json::Value>) {
+    let (mut recovered, mut gone) = (Vec::new(), Vec::new());
+    for ((topic, partition), (outcome, left)) in outcomes {
+        let mut entry = json!({"topic": topic, "partition": partition});
+        if *outcome == LossOutcome::Lost {
+            gone.push(entry);
+            continue;
         }
-        entry
-    });
-    let gone = gone
-        .iter()
-        .map(|(topic, partition)| json!({"topic": topic, "partition": partition}));
-    (refounded.collect(), gone.collect())
+        entry["surviving_replicas"] = json!(numbers(left));
+        let mut entry = with_deprecated_keys(entry, &[("surviving_replicas", "left_on")]);
+        if *outcome != LossOutcome::Recovered {
+            entry["warning"] = json!(describe(*outcome));
+        }
+        recovered.push(entry);
+    }
+    (recovered, gone)
 }
 
 fn numbers(brokers: &[BrokerId]) -> Vec<i32> {
@@ -372,7 +352,7 @@ fn numbers(brokers: &[BrokerId]) -> Vec<i32> {
 }
 
 fn as_json(plan: &RecoveryPlan, applied: bool) -> serde_json::Value {
-    let (refounded, gone) = partitions_as_json(&plan.recovered, &plan.gone, &Warnings::new());
+    let (refounded, gone) = partitions_as_json(&outcomes_of(plan));
     with_deprecated_keys(
         json!({"applied": applied, "cluster_id": plan.cluster_id, "broker": plan.me.0,
            "last_term": plan.last.map(|last| last.term.0), "last_index": plan.last.map(|last| last.index.0),
@@ -385,32 +365,4 @@ fn as_json(plan: &RecoveryPlan, applied: bool) -> serde_json::Value {
             ("intact", "whole"),
         ],
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn old_and_new_replicas_are_counted_separately() {
-        let lost = [4, 5];
-        assert_eq!(outcome(&[1, 2, 4], &[], &[], &lost), None);
-        assert_eq!(outcome(&[1, 4, 5], &[], &[], &lost), Some(RECOVERED));
-        assert_eq!(outcome(&[1, 2, 4], &[1, 2], &[4], &lost), Some(INCOMPLETE));
-        assert_eq!(outcome(&[1, 2, 4], &[2], &[4], &lost), Some(RECOVERED));
-        assert_eq!(outcome(&[1, 2, 3, 4], &[3], &[4], &lost), None);
-        assert_eq!(outcome(&[4, 1, 2], &[4], &[1, 2], &lost), Some(AT_RISK));
-    }
-
-    #[test]
-    fn partitions_are_listed_in_numeric_order() {
-        let named = |partition: i32| ("orders".to_owned(), partition);
-        let rows = outcome_rows(
-            &[(named(10), vec![BrokerId(1)])],
-            &[named(11), named(2)],
-            &Warnings::new(),
-        );
-        let partitions: Vec<_> = rows.iter().map(|row| row[1].as_str()).collect();
-        assert_eq!(partitions, ["2", "10", "11"]);
-    }
 }
