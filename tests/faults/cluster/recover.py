@@ -134,6 +134,12 @@ def two_of_five(home: Path, port: int, settings: Settings) -> None:
         cluster.start(*(number for number in left if number != longest))
         all_there(cluster, ledger, "what two of five have", left)
         written_after(cluster, left)
+        eventually(
+            "the in-sync replicas before the others are replaced",
+            lambda: {tuple(sorted(part.isr)) for part in cluster.view(TOPIC, longest).parts.values()},
+            {tuple(left)},
+            60.0,
+        )
         # The seeds may all be among the lost ones.
         for number in lost:
             cluster.brokers[number].configure(cluster_seeds=cluster.brokers[longest].settings["cluster_listen"])
@@ -281,12 +287,69 @@ def one_of_two(home: Path, port: int, settings: Settings) -> None:
         cluster.remove()
 
 
+def command(cluster: Cluster, at: int, *arguments: str) -> tuple[int, str]:
+    line = [str(ottla_binary()), *arguments, "--brokers", cluster.brokers[at].bootstrap]
+    done = subprocess.run(line, capture_output=True, text=True, check=False)
+    return done.returncode, done.stdout + done.stderr
+
+
+def during_rebuild(home: Path, port: int) -> None:
+    """A leader loses its second follower while the first is being rebuilt, and keeps its lease."""
+    cluster = Cluster(home, count=5, port=port)
+    try:
+        cluster.start()
+        with Routes(cluster.bootstrap) as routes:
+            routes.create_topic(AFTER, 1, 3)
+        load = Load(cluster.bootstrap, AFTER, 1, a_second=200).start()
+        load.wait_acked(1000, 60)
+        load.finish()
+        part = cluster.view(AFTER).parts[0]
+        leader, (rebuilt, lost) = part.leader, (it for it in part.replicas if it != part.leader)
+        said(command(cluster, leader, "partition", "throttle", "1KiB"), 0)
+        cluster.brokers[rebuilt].kill()
+        cluster.wipe(rebuilt)
+        cluster.start(rebuilt)
+        expect("the in-sync replicas", set(cluster.view(AFTER, leader).parts[0].isr), {leader, lost})
+        cluster.brokers[lost].kill()
+        declare = ("cluster", "unsafe-recover", "--running", "--lost", str(lost), "--apply")
+        eventually("the declaration", lambda: command(cluster, leader, *declare)[0], 0, 30.0)
+        eventually("the recovery", lambda: cluster.view(AFTER, leader).parts[0].epoch >= 1000, True, 60.0)
+    finally:
+        cluster.remove()
+
+
+def one_of_one(home: Path, port: int) -> None:
+    """A lost single replica stays listed, and restarts in an epoch that its consumers have not seen."""
+    cluster = Cluster(home, port=port)
+    try:
+        cluster.start()
+        write(cluster)
+        in_sync(cluster)
+        with Routes(cluster.bootstrap) as routes:
+            routes.create_topic(AFTER, 1, 1)
+        cluster.wait_led(AFTER, 1)
+        before = cluster.view(AFTER).parts[0]
+        other = cluster.others(before.leader)[0]
+        for number in (before.leader, other):
+            cluster.brokers[number].kill()
+        cluster.wipe(before.leader)
+        cluster.start(other)
+        said(command(cluster, other, "topic", "list"), 0, AFTER)
+        cluster.start(before.leader)
+        cluster.wait_led(AFTER, 1)
+        expect("a higher epoch", cluster.view(AFTER).parts[0].epoch > before.epoch, True)
+    finally:
+        cluster.remove()
+
+
 def run(home: Path, port: int, settings: Settings) -> bool:
     """Lose two of three disks for good, recover from the third, and replace the others, later or at once; lose three of
-    five; lose two of five while the cluster runs; lose one of two copies."""
+    five; lose two of five while the cluster runs, or during a rebuild; lose one of two copies, or the only one."""
     one_of_two(home / "two", port + 80, settings)
     two_of_three(home / "three", port, settings)
     replaced_at_once(home / "replaced", port + 20, settings)
     two_of_five(home / "five", port + 40, settings)
     some_partitions(home / "running", port + 60)
+    during_rebuild(home / "rebuild", port + 10)
+    one_of_one(home / "one", port + 30)
     return True

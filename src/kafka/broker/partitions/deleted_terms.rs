@@ -4,13 +4,20 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use ottla_base::ids::{PartitionId, PartitionIndex, Term, TopicId};
+use ottla_base::ids::{PartitionId, PartitionIndex, RaftIndex, Term, TopicId};
 use ottla_state::metadata::PartitionScope;
 
 /// The number of deleted topics that are remembered.
 const DELETED_MAX: usize = 4096;
 /// Higher terms are not inherited, so that a new topic never runs out of leader epochs.
 const INHERITED_MAX: Term = Term(Term::MAX.0 / 2);
+
+/// Returns the term above which a partition restarts if its whole log is gone, at this metadata
+/// `version`. In an epoch that it already knows, a consumer would skip the new log's first records.
+/// The old terms are unknown, so this guesses high, and higher for every later restart.
+pub(super) fn restart_term(version: RaftIndex) -> Term {
+    Term(1000 + 16 * version.0).min(INHERITED_MAX)
+}
 
 #[derive(Default)]
 pub(crate) struct DeletedTerms {

@@ -38,6 +38,7 @@ use ottla_state::topic_config::Durability;
 use rand::Rng;
 
 use super::assignment::AssignedPartition;
+use super::deleted_terms::restart_term;
 use super::online_repair::ReplicaRepair;
 use super::state::Partitions;
 use crate::env::Env;
@@ -727,7 +728,11 @@ impl Partitions {
 
         if opened.log.state().last.is_none() && wanted.founders.contains(&wanted.me) {
             let inherited = self.deleted_terms.lock().highest(&wanted.name);
-            if let Some(term) = inherited {
+            let restarted = self.controller.read(|controller| {
+                let term = restart_term(controller.version());
+                controller.may_have_restarted(id).then_some(term)
+            });
+            if let Some(term) = inherited.max(restarted) {
                 let stored = store_initial_term(&self.journal, id, wanted.me, term).await;
                 stored.map_err(|error| OpenPartitionError::Offline(error.to_string()))?;
             }

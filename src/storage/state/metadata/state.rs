@@ -209,6 +209,16 @@ impl ClusterMetadata {
         Some(first.map_or(present, Vec::as_slice))
     }
 
+    /// Returns whether a partition's Raft group may have had terms before its only initial replica
+    /// was created.
+    #[must_use]
+    pub fn may_have_restarted(&self, partition: PartitionId) -> bool {
+        self.founders.contains_key(&partition)
+            && self
+                .initial_replicas(partition)
+                .is_some_and(|it| it.len() == 1)
+    }
+
     /// Iterates over the target replicas on `broker`. Replicas that are being removed are excluded.
     pub fn replicas_on(&self, broker: BrokerId) -> impl Iterator<Item = (PartitionId, ReplicaId)> {
         let all = self.topics.values().flat_map(move |topic| {
