@@ -12,6 +12,7 @@ use ottla_controller::ControllerHandle;
 use ottla_log::entry::RaftEntryKind;
 use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
 use ottla_raft::Node;
+use ottla_raft::liveness::SUSPECT_AFTER;
 use ottla_raft::transport::lending;
 use ottla_state::groups::Topics;
 use ottla_state::metadata::{Record, record};
@@ -112,7 +113,9 @@ async fn newest_log(controller: &ControllerHandle, node: &Node) -> Option<(Broke
         if voter == node.me() {
             return Some((voter, controller.log().state().last?));
         }
-        let link = node.peers().link(voter)?;
+        // A voter that hangs would delay every commit by the timeout.
+        let is_silent = node.is_silent_for(voter, node.timing().extend(SUSPECT_AFTER));
+        let link = node.peers().link(voter).filter(|_| !is_silent)?;
         let end = lending::end(&link, PartitionId::CONTROLLER, None).await;
         Some((voter, end.ok()?.last?))
     };

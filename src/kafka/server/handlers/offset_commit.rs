@@ -54,7 +54,8 @@ pub async fn handle(call: &Call, request: OffsetCommitRequest) -> OffsetCommitRe
 /// An offset that is stored with the id of a deleted topic would be acknowledged and then dropped.
 pub(super) async fn check_group(call: &Call, group: &str, by_id: bool) -> Result<(), ErrorCode> {
     call.check_group(Operation::Read, group)?;
-    if by_id || group::check_metadata(call, group).await? == MetadataStatus::Current {
+    // Consumers must keep committing while the controller has no quorum.
+    if by_id || group::check_metadata(call, group).await? != MetadataStatus::Behind {
         Ok(())
     } else {
         Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
