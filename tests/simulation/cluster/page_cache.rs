@@ -93,29 +93,13 @@ fn a_switch_to_fsync_succeeds_only_when_every_broker_syncs() {
             let code = alter(&stage, leader, DURABILITY, "fsync").await;
             assert_eq!(code, ErrorCode::REQUEST_TIMED_OUT);
         }
-        let code = alter(&stage, leader, "retention.ms", "-1").await;
+        let code = alter(&stage, busy, "retention.ms", "-1").await;
         assert_eq!(code, ErrorCode::NONE, "other configs do not wait for it");
 
         stage.cluster.brokers[busy].slow_down(None);
         while alter(&stage, leader, DURABILITY, "fsync").await != ErrorCode::NONE {}
         let unsynced = stage.of_replicas(|it| it.group().flusher().is_page_cache());
         assert_eq!(unsynced, [false; BROKERS]);
-    });
-}
-
-#[test]
-fn a_config_change_succeeds_only_when_the_responding_broker_has_applied_it() {
-    own_process!();
-    play(1, Tuning::default(), &[], async |stage, _| {
-        let stage = with_page_cache(stage);
-        let (busy, leader) = with_busy_broker(&stage, Duration::from_secs(20)).await;
-        let code = alter(&stage, busy, "flush.messages", "1").await;
-        assert_eq!(code, ErrorCode::REQUEST_TIMED_OUT);
-
-        stage.cluster.brokers[busy].slow_down(None);
-        while alter(&stage, busy, "flush.messages", "1").await != ErrorCode::NONE {}
-        let config = |broker| stage.replica(broker).expect("it is open").config();
-        assert_eq!(config(busy), config(leader));
     });
 }
 

@@ -34,10 +34,8 @@ pub(super) type Outcome = Result<(), ApiError>;
 /// successful.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Confirm {
-    /// The change does not affect the configs of replicas.
+    /// As in Kafka, the commit suffices.
     Nowhere,
-    /// The client's next request to this broker must see the change.
-    Locally,
     /// Every replica decides for itself whether to sync, so durability needs all reachable brokers.
     Everywhere,
 }
@@ -45,13 +43,10 @@ pub(super) enum Confirm {
 impl Confirm {
     /// Returns what a change to the configs in `names` needs.
     pub(super) fn of<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
-        let names = names.into_iter().filter(|name| *name != DRAIN);
-        names.fold(Self::Nowhere, |needed, name| {
-            match name == DURABILITY || needed == Self::Everywhere {
-                true => Self::Everywhere,
-                false => Self::Locally,
-            }
-        })
+        match names.into_iter().any(|name| name == DURABILITY) {
+            true => Self::Everywhere,
+            false => Self::Nowhere,
+        }
     }
 }
 
@@ -113,6 +108,7 @@ pub(super) async fn alter_each<R, F: Future<Output = Result<Confirm, ApiError>>>
     let named: Vec<_> = resources.iter().map(name).collect();
     let repeated = repeated(&named);
     let controller = &call.context.controller;
+    let before = controller.read(ClusterMetadata::version);
     let mut altered = Vec::with_capacity(named.len());
     for (resource, name) in resources.into_iter().zip(named) {
         let outcome = match repeated.contains(&name) {
@@ -125,29 +121,31 @@ pub(super) async fn alter_each<R, F: Future<Output = Result<Confirm, ApiError>>>
         altered.push((name, outcome));
     }
 
-    // Wait even if nothing has changed, because the request may be the retry of one that timed out.
     let (version, level) = controller.read(|it| (it.version(), it.cluster_version()));
-    let needs = |confirm| altered.iter().any(|(_, outcome)| *outcome == Ok(confirm));
-    let local = async {
-        let is_needed = needs(Confirm::Locally) || needs(Confirm::Everywhere);
-        match is_needed && !controller.confirm_reconciled(version).await {
-            true => Err(call.context.broker),
-            false => Ok(()),
-        }
-    };
-    let remote = async {
-        // Brokers of older cluster versions cannot be asked.
-        match needs(Confirm::Everywhere) && level >= ClusterVersion::SECURITY {
-            true => controller.await_everywhere().await,
-            false => Ok(()),
-        }
-    };
-    let (local, remote) = tokio::join!(biased; local, remote);
+    let mut applied = Ok(());
+    if altered.iter().any(|(_, it)| *it == Ok(Confirm::Everywhere)) {
+        // Wait even if nothing has changed, because this may be the retry of a request that timed out.
+        let local = async {
+            let is_applied = controller.confirm_reconciled(version).await;
+            is_applied.then_some(()).ok_or(call.context.broker)
+        };
+        let remote = async {
+            // Brokers of older cluster versions cannot be asked.
+            match level >= ClusterVersion::SECURITY {
+                true => controller.await_everywhere().await,
+                false => Ok(()),
+            }
+        };
+        let (local, remote) = tokio::join!(biased; local, remote);
+        applied = local.and(remote);
+    } else if version != before {
+        // The client's next request to this broker should see the new configs.
+        controller.wait_reconciled(version).await;
+    }
 
     let confirm = |needed| match needed {
         Confirm::Nowhere => Ok(()),
-        Confirm::Locally => local.map_err(not_applied),
-        Confirm::Everywhere => local.and(remote).map_err(not_applied),
+        Confirm::Everywhere => applied.map_err(not_applied),
     };
     altered
         .into_iter()

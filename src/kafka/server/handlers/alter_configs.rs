@@ -77,9 +77,6 @@ async fn replace(
     let changed = alter::change(call, (resource_type, name), validate_only, decide).await?;
     Ok(if validate_only {
         Confirm::Nowhere
-    } else if changed.is_empty() {
-        // This may be the retry of a request that removed the durability config by omitting it.
-        Confirm::Everywhere
     } else {
         Confirm::of(changed.iter().map(String::as_str).chain(names))
     })

@@ -54,13 +54,9 @@ async fn change(
     resource: AlterConfigsResource,
     validate_only: bool,
 ) -> Result<Confirm, ApiError> {
-    let is_stored = |name: &&str| {
-        ![DECLARE_LOST, ENFORCE, COMPACT].contains(name)
-            && (resource.resource_type == TOPIC || rate(name).is_none())
-    };
     let names = resource.configs.iter().map(|config| &*config.name);
     let confirm = match resource.resource_type {
-        TOPIC | BROKER if !validate_only => Confirm::of(names.filter(is_stored)),
+        TOPIC | BROKER if !validate_only => Confirm::of(names),
         _ => Confirm::Nowhere,
     };
     commit(call, resource, validate_only).await?;
