@@ -31,6 +31,9 @@ pub const FORMAT_VERSION: u32 = ClusterVersion::NEWEST.0;
 /// Added to the stored format version while the WAL may contain records. Releases without a WAL
 /// then refuse to start, instead of discarding acknowledged writes.
 const WITH_WAL: u32 = 1000;
+/// Added to the stored format version while files may have the temporary names of a [`renewal`].
+/// Older releases then refuse to start, instead of taking those files for lost.
+const RENEWING: u32 = 2000;
 
 /// The advice printed when `identity.toml` is missing or corrupt.
 const RESTORE_ADVICE: &str = "restore it from a backup; no other file identifies this broker. \
@@ -377,8 +380,9 @@ impl DataDir {
             if let Some(life) = &last_life {
                 write(&disk, RUN_RECORD, life)?;
             }
-            change_format(&disk, |format| format)?;
+            change_format(&disk, |format| without_renewal(format) + RENEWING)?;
             renewal::renew(disk.as_ref()).map_err(io_error(RENEW))?;
+            change_format(&disk, without_renewal)?;
         }
 
         let is_raising = AtomicBool::new(false);
@@ -599,10 +603,8 @@ pub fn replace(disk: &Arc<dyn Disk>, identity: &Identity) -> Result<(), Identity
 
 /// Returns whether the write-ahead log may have records.
 pub(super) fn uses_wal(disk: &Arc<dyn Disk>) -> Result<bool, IdentityError> {
-    Ok(read::<Identity>(disk, IDENTITY)?
-        .ok_or(IdentityError::Lost { what: "data" })?
-        .format_version
-        > WITH_WAL)
+    let stored = read::<Identity>(disk, IDENTITY)?.ok_or(IdentityError::Lost { what: "data" })?;
+    Ok(without_renewal(stored.format_version) > WITH_WAL)
 }
 
 /// Durably records whether the write-ahead log may contain records.
@@ -636,7 +638,16 @@ fn change_format(
     Ok(())
 }
 
+const fn without_renewal(format: u32) -> u32 {
+    if format > RENEWING {
+        format - RENEWING
+    } else {
+        format
+    }
+}
+
 const fn without_wal(format: u32) -> u32 {
+    let format = without_renewal(format);
     if format > WITH_WAL {
         format - WITH_WAL
     } else {

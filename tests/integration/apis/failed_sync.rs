@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_base::ids::{PartitionId, PartitionIndex};
 use ottla_log::disk::mem_disk::MemDisk;
+use ottla_log::disk::{Disk, Open};
 use ottla_log::{TOPICS, directory};
 use ottla_protocol::messages::CreateTopicsRequest;
 
@@ -117,6 +118,25 @@ fn writes_survive_an_interruption_of_the_startup_after_a_failed_sync() {
             true => disk.seeded(op).after_power_cut(),
             false => disk.crash_process(),
         };
+        if has_temporary_name(&disk, "") {
+            assert!(format_version(&disk) > 2000, "a rollback would lose files");
+        }
         check_writes_survive(&disk, &format!("operation {op}"));
     }
+}
+
+fn has_temporary_name(disk: &MemDisk, dir: &str) -> bool {
+    disk.list(dir).unwrap().iter().any(|entry| {
+        let path = format!("{dir}/{}", entry.name);
+        path.ends_with(".renewing")
+            || entry.is_dir && has_temporary_name(disk, path.trim_start_matches('/'))
+    })
+}
+
+fn format_version(disk: &MemDisk) -> u32 {
+    let mut bytes = [0; 1024];
+    let file = disk.open("identity.toml", Open::ReadOnly).unwrap();
+    let length = file.read_at(0, &mut bytes).unwrap();
+    let line = str::from_utf8(&bytes[..length]).unwrap().lines().next();
+    line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
 }

@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 
+use ottla_base::ids::TopicId;
 use ottla_log::disk::Disk;
 use ottla_log::journal::JOURNAL;
 use ottla_log::{TOPICS, wal};
@@ -68,6 +69,7 @@ fn change_entries(
             let path = match dir.as_str() {
                 "" if is_renewed(&entry.name) => entry.name,
                 "" => continue,
+                TOPICS if !is_topic(&entry.name) => continue,
                 dir => format!("{dir}/{}", entry.name),
             };
             let renamed = change(&path)?;
@@ -92,6 +94,11 @@ fn is_renewed(name: &str) -> bool {
     [TOPICS, JOURNAL].contains(&name)
         || wal::FILES.contains(&name)
         || file_names::ALL.contains(&name)
+}
+
+/// If `topics` is the root of a volume, it also has `lost+found`.
+fn is_topic(name: &str) -> bool {
+    TopicId::parse(name.strip_suffix(TEMPORARY).unwrap_or(name)).is_some()
 }
 
 fn rename(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
