@@ -328,7 +328,11 @@ fn lost_records(leader: &Leader<'_>, condition: &Condition) -> Outcome {
         ..Loss::default()
     };
     loss.offsets.remove(leader.first_local()..i64::MAX);
-    loss.describe().map(Outcome::failed).unwrap_or_default()
+    let outcome = loss.describe().map(|why| Outcome {
+        notes: vec![loss.offsets.to_string()],
+        ..Outcome::failed(why)
+    });
+    outcome.unwrap_or_default()
 }
 
 fn is_published(state: &ArchiveState, revision: u64) -> bool {

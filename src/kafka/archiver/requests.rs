@@ -69,7 +69,7 @@ pub struct Outcome {
     pub problem: Option<String>,
     /// The number of objects that were erased, or would be.
     pub objects: u64,
-    /// The first of their names, or the offsets whose loss was accepted.
+    /// The first of their names, or the offsets whose loss was found or accepted.
     pub notes: Vec<String>,
 }
 

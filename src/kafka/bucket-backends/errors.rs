@@ -94,8 +94,8 @@ impl Failure {
     }
 
     pub(crate) fn is_denied(&self) -> bool {
-        matches!(self.status, Some(401 | 403))
-            || matches!(self.code.as_deref(), Some("ExpiredToken" | "InvalidToken"))
+        // Expired credentials are usually renewed without an operator.
+        matches!(self.status, Some(401 | 403)) && self.code.as_deref() != Some("ExpiredToken")
     }
 
     /// Returns whether a conditional PUT met a concurrent request, which may yet fail.

@@ -24,6 +24,8 @@ use tokio::time::{Instant, sleep};
 use super::operation_output::{check_problems, print_progress};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A store may deny access for this long while credentials or policies change.
+const BLOCKED_TIME_MAX: Duration = Duration::from_secs(10);
 /// How often the progress is printed, and the brokers are asked for their problems.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -216,13 +218,15 @@ async fn check_restored_records(client: &mut Client, restore: &Restore) -> Resul
     }
     let search = StorageOperation::FindLostRecords;
     let found = search.run(client, None, &[storage_scope::RECORDS], print_progress);
-    let problems = match found.await {
-        Err(error) if error.code() == Some(ErrorCode::UNSUPPORTED_VERSION) => Vec::new(),
-        found => found?.problems(),
+    let mut found = match found.await {
+        Err(error) if error.code() == Some(ErrorCode::UNSUPPORTED_VERSION) => return Ok(()),
+        found => found?,
     };
+    // A failed check is no loss, and must not lead to --accept-loss. The records are verified again.
+    found.results.retain(|it| !it.notes.is_empty());
     let what = "the tiered records of this cluster are incomplete, so nothing was changed; take \
                 over on a new cluster, put the objects back, or add --accept-loss";
-    check_problems(what, &problems)
+    check_problems(what, &found.problems())
 }
 
 /// Skips the offsets that the store lacks, at which consumers would otherwise be stuck.
@@ -259,6 +263,7 @@ async fn wait(
     started: Instant,
 ) -> Result<RestoreReport, Failure> {
     let (mut printed_at, mut watcher) = (Instant::now(), ProblemWatcher::default());
+    let mut unblocked_at = Instant::now();
     loop {
         let progress = match restore.progress(client).await {
             Ok(progress) if progress.finished == progress.total => {
@@ -267,8 +272,13 @@ async fn wait(
             Err(error) if !error.is_unreachable() => return Err(error.into()),
             progress => progress,
         };
-        let what = "the restore is blocked; fix the cause, and run the command again";
-        check_problems(what, &restore.blockers(client, started).await)?;
+        let blockers = restore.blockers(client, started).await;
+        if blockers.is_empty() {
+            unblocked_at = Instant::now();
+        } else if unblocked_at.elapsed() >= BLOCKED_TIME_MAX {
+            let what = "the restore is blocked; fix the cause, and run the command again";
+            check_problems(what, &blockers)?;
+        }
         if printed_at.elapsed() >= PROGRESS_INTERVAL {
             match progress {
                 Ok(RestoreProgress { finished, total }) => {
