@@ -9,7 +9,7 @@ use ottla_admin_client::impact;
 use ottla_admin_client::users::{delete_password, describe, mechanisms, set_password};
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::exit::Exit;
-use ottla_cli_common::output::{print_json, print_product, print_table};
+use ottla_cli_common::output::{check_stdout_is_open, print_json, print_product, print_table};
 use ottla_cli_common::{connect, value};
 use ottla_client::{Client, read_secret, secret};
 use ottla_security::scram;
@@ -128,6 +128,11 @@ async fn set(args: &SetArgs, consent: Consent) -> Result<(), Failure> {
         .map(read_password)
         .transpose()?
         .unwrap_or_else(new_password);
+    if file.is_none() {
+        let unprintable =
+            |why| Failure::Rejected(format!("cannot print to standard output: {why}"));
+        check_stdout_is_open().map_err(unprintable)?;
+    }
     let mut client = consent.connect(&args.connect).await?;
     let assess = async |client: &mut Client| impact::of_password_change(client, name).await;
     consent.review(&mut client, assess).await?;
