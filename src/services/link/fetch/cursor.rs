@@ -294,8 +294,8 @@ impl Cursor {
         let Retention { ms, bytes, .. } = self.retention;
         let age_ms = fetched.asked_at.saturating_sub(last.max_timestamp);
         let is_expired = ms.is_some_and(|it| age_ms >= it - CLOCK_SKEW_MS);
-        // Retention leaves at least `retention.bytes`, and the estimate may be too low.
-        let is_displaced = bytes.is_some_and(|it| estimate_log_bytes(batches, fetched) >= it / 2);
+        // The size of the source's log is unknown, so any limit may have applied.
+        let is_displaced = bytes.is_some();
         if self.log_start < self.records_end && !(is_expired || is_displaced || self.is_purged) {
             return Err(Fault::diverged(format!(
                 "the source deleted the records below offset {} while the link was disconnected, and retention does not explain it; if the source was rolled back, the mirror has the only copy of some",
@@ -399,17 +399,6 @@ pub(super) fn lowest_tombstones_ms(
 }
 
 type ParsedBatch = Result<(BatchHeader, Bytes), BatchesError>;
-
-/// Extrapolates the size of the source's log from its first batches.
-fn estimate_log_bytes(batches: &[ParsedBatch], fetched: &Fetched) -> i64 {
-    let (mut bytes, mut end) = (0, fetched.log_start);
-    for (header, batch) in batches.iter().flatten() {
-        (bytes, end) = (bytes + batch.len(), header.next_offset());
-    }
-    let offsets = |end: i64| end.saturating_sub(fetched.log_start).max(1);
-    let bytes = i64::try_from(bytes).expect("a response is limited");
-    bytes.saturating_mul(offsets(fetched.high_watermark)) / offsets(end)
-}
 
 /// Returns the batches whose offsets can be trusted. The CRC does not cover the base offset, and a
 /// corrupt one looks like a gap until the next batch contradicts it.

@@ -38,6 +38,16 @@ impl Retention {
         }
     }
 
+    /// Returns the lower limits, because the source may have applied an `earlier` one since.
+    pub(super) fn or_lower(self, earlier: Self) -> Self {
+        let lower = |one: Option<i64>, other| one.into_iter().chain(other).min();
+        Self {
+            ms: lower(self.ms, earlier.ms),
+            bytes: lower(self.bytes, earlier.bytes),
+            ..self
+        }
+    }
+
     /// Returns a mirror's own configs, which may be outdated.
     pub(super) fn of_mirror(config: &TopicConfig) -> Self {
         Self {

@@ -324,6 +324,7 @@ impl Supervisor {
                 it.observe_tombstones_ms(retention.tombstones_ms, now)
             });
         }
+        let synced = Retention::of_mirror(&led.replica.config());
         self.assignments += 1;
         led.assigned = Some((broker, self.assignments));
         session.partitions.insert(id);
@@ -332,7 +333,7 @@ impl Supervisor {
             replica: Arc::clone(&led.replica),
             guard: led.guard,
             source,
-            retention: retention.unwrap_or_else(|| Retention::of_mirror(&led.replica.config())),
+            retention: retention.map_or(synced, |it| it.or_lower(synced)),
         };
         // If the session has just ended, its partitions are retried when it is joined.
         _ = session.orders.send((id, Some(assignment)));

@@ -87,7 +87,8 @@ fn watch(
     };
     let is_due = is_behind || (is_slow_round && may_be_outdated());
     let fault = tracked.fault.as_ref().map(|it| it.0.state);
-    if !is_due || fault >= Some(MirrorState::SourceDeleted) {
+    let is_diverged = || replica.mirror_state().divergence.is_some();
+    if !is_due || fault >= Some(MirrorState::SourceDeleted) || is_diverged() {
         return None;
     }
 
