@@ -23,11 +23,9 @@ pub(crate) fn add_last_seen(
     let runtime = environment.runtime(link);
     let seen = runtime.unmirrored.lock().clone();
     let Some((at, names)) = seen else {
-        if let Some(task) = syncs.get_mut("topics") {
-            task.warnings.push(
-                "it is unknown which of the source's topics have no mirror, because this controller leader has not listed them yet".to_owned(),
-            );
-        }
+        syncs.entry("topics".to_owned()).or_default().warnings.push(
+            "it is unknown which of the source's topics have no mirror, because this controller leader has not listed them yet".to_owned(),
+        );
         return;
     };
     let link = environment.read(|it| it.links().get(link).cloned());
