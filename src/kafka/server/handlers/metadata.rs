@@ -298,7 +298,7 @@ fn reset_misrouted(call: &Call, topic: &mut MetadataResponseTopic) {
 
 /// Speeds up the elections that the client may be waiting for (decision 19). If a topic has few
 /// leaderless partitions and `is_named` in the request, all of them go first. If it has many, each
-/// gets a provisional leader, and the first request there starts its election.
+/// gets a provisional leader with an unknown epoch, and the first request there starts its election.
 fn handle_leaderless(
     call: &Call,
     mut topic: MetadataResponseTopic,
@@ -314,8 +314,8 @@ fn handle_leaderless(
         .count()
         > AWAITED_PARTITIONS_MAX;
     // Without a leader, such a producer may not ask again for a second (decision 13).
-    let is_librdkafka = call.session.is_librdkafka.load(Relaxed);
-    let needs_leader = is_librdkafka && call.session.awaits_acks.load(Relaxed);
+    let needs_leader =
+        call.session.is_librdkafka.load(Relaxed) && call.session.awaits_acks.load(Relaxed);
     for partition in topic.partitions.iter_mut().filter(|it| is_leaderless(it)) {
         let id = PartitionId {
             topic: topic_id,
@@ -334,10 +334,7 @@ fn handle_leaderless(
             && let Some(leader) = topic_view::provisional_leader(context, id, &replicas)
         {
             (partition.error_code, partition.leader_id) = (ErrorCode::NONE, leader.0);
-            // Epoch -1 marks the leader as provisional, but librdkafka would forget its epoch.
-            if !is_librdkafka {
-                partition.leader_epoch = -1;
-            }
+            partition.leader_epoch = -1;
         }
     }
     topic

@@ -8,7 +8,6 @@ use ottla_protocol::messages::offset_for_leader_epoch::{
 };
 use ottla_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use ottla_state::access::Operation;
-use tokio::time::Instant;
 
 use crate::call::Call;
 use crate::error;
@@ -62,12 +61,7 @@ fn end_of_epoch(
         .replicas
         .get(id)
         .ok_or_else(|| error::missing_partition(&call.context, id))?;
-    let term = replica.term();
-    if term.is_none() {
-        // A consumer validates its position before it fetches, so this must start the election.
-        replica.mark_in_use(Instant::now());
-    }
-    error::leader_epoch(term, asked.current_leader_epoch)?;
+    error::leader_epoch(replica.term(), asked.current_leader_epoch)?;
     let epoch = u64::try_from(asked.leader_epoch).ok().map(Term);
     let end = epoch.and_then(|epoch| replica.end_offset_for_epoch(epoch));
     let (leader_epoch, end_offset) =
