@@ -283,14 +283,16 @@ impl Job {
         leader.report_head(state, false);
     }
 
-    /// Ends the requests that have made no progress for some time, with the error of the last step.
+    /// Ends the requests that have made no progress for some time, with their own error or else that
+    /// of the last step.
     fn fail_requests(&mut self, leader: &Leader<'_>, error: &ArchiveError) {
         self.requests.retain(|request, it| {
             let has_failed =
                 it.failing_since.get_or_insert_with(Instant::now).elapsed() >= FAILING_MAX;
             if has_failed {
+                let why = it.failure.take().unwrap_or_else(|| error.to_string());
                 let mut requests = leader.environment.shared.requests.lock();
-                requests.finish(*request, leader.replica.id(), Outcome::failed(error));
+                requests.finish(*request, leader.replica.id(), Outcome::failed(why));
             }
             !has_failed
         });
@@ -309,7 +311,9 @@ impl Job {
             // The previous request may have changed the state.
             let advance = request
                 .advance(leader, &leader.state().0, facts, &mut self.condition)
-                .await?;
+                .await;
+            request.failure = advance.as_ref().err().map(ToString::to_string);
+            let advance = advance?;
             has_worked |= !matches!(advance, Advance::Waiting);
             if let Advance::Finished(outcome) = advance {
                 environment

@@ -50,6 +50,8 @@ pub(crate) struct PartitionRequest {
     skipped: OffsetSet,
     /// The time of the first failure since the last progress.
     pub(crate) failing_since: Option<Instant>,
+    /// The error of its last step.
+    pub(crate) failure: Option<String>,
 }
 
 impl PartitionRequest {
@@ -60,6 +62,7 @@ impl PartitionRequest {
             outcome: Outcome::default(),
             skipped: OffsetSet::default(),
             failing_since: None,
+            failure: None,
         }
     }
 
