@@ -23,6 +23,8 @@ const CAUGHT_UP_INTERVAL_MS: i64 = 60_000;
 const UNSEEN_TOMBSTONES_MS: i64 = 60_000;
 /// How far the source's clock may be ahead when it deletes expired records.
 const CLOCK_SKEW_MS: i64 = 60_000;
+/// Retention leaves at least `retention.bytes`, but later records may be this much larger than the first.
+const SIZE_MARGIN: i64 = 100;
 /// How far the source's end and leader epoch move before they are stored again, for a failover.
 const SOURCE_END_STEP: i64 = 100_000;
 const SOURCE_EPOCH_STEP: i32 = 100;
@@ -294,8 +296,8 @@ impl Cursor {
         let Retention { ms, bytes, .. } = self.retention;
         let age_ms = fetched.asked_at.saturating_sub(last.max_timestamp);
         let is_expired = ms.is_some_and(|it| age_ms >= it - CLOCK_SKEW_MS);
-        // The size of the source's log is unknown, so any limit may have applied.
-        let is_displaced = bytes.is_some();
+        let size = estimate_log_bytes(batches, fetched).saturating_mul(SIZE_MARGIN);
+        let is_displaced = bytes.is_some_and(|it| size >= it);
         if self.log_start < self.records_end && !(is_expired || is_displaced || self.is_purged) {
             return Err(Fault::diverged(format!(
                 "the source deleted the records below offset {} while the link was disconnected, and retention does not explain it; if the source was rolled back, the mirror has the only copy of some",
@@ -399,6 +401,17 @@ pub(super) fn lowest_tombstones_ms(
 }
 
 type ParsedBatch = Result<(BatchHeader, Bytes), BatchesError>;
+
+/// Extrapolates the size of the source's log from its first records, as if no offset were unused.
+fn estimate_log_bytes(batches: &[ParsedBatch], fetched: &Fetched) -> i64 {
+    let (mut bytes, mut records) = (0, 0);
+    for (header, batch) in batches.iter().flatten() {
+        bytes += i64::try_from(batch.len()).expect("a response is limited");
+        records += i64::from(header.record_count);
+    }
+    let offsets = fetched.high_watermark.saturating_sub(fetched.log_start);
+    bytes.saturating_mul(offsets) / records.max(1)
+}
 
 /// Returns the batches whose offsets can be trusted. The CRC does not cover the base offset, and a
 /// corrupt one looks like a gap until the next batch contradicts it.

@@ -294,7 +294,13 @@ fn a_deletion_that_a_new_fetcher_cannot_compare_needs_another_reason() {
         (limits(Some(2 * DAY_MS), None), 3..3, None, stopped),
         (limits(Some(DAY_MS), None), 3..3, None, (Ok(()), 3)),
         (
-            limits(None, Some(9_000)),
+            limits(None, Some(1 << 30)),
+            5..200,
+            Some(records(5..6, false)),
+            stopped,
+        ),
+        (
+            limits(None, Some(90_000)),
             5..200,
             Some(records(5..6, false)),
             (Ok(()), 5),
