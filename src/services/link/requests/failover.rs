@@ -150,6 +150,10 @@ fn warnings(
             "the source responded moments ago; if it is running, `ottla link promote` loses nothing",
         ),
         (
+            link.is_paused,
+            "the link is paused, so topics that the source has created since are missing and not named",
+        ),
+        (
             options.gap.is_some(),
             "a consumer whose stored offset is beyond the gap may skip new records",
         ),
