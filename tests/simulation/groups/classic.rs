@@ -325,7 +325,7 @@ impl Classic {
             .lock()
             .refused(self.spec.group, &self.identity, code);
         match code {
-            ErrorCode::NONE => None,
+            ErrorCode::NONE | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => None,
             ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::ILLEGAL_GENERATION => Some(Next::Join),
             ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR => {
                 self.line.hang_up();

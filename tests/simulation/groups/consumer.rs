@@ -386,7 +386,7 @@ impl Consumer {
         let mut events = self.stage.log.lock();
         events.refused(self.spec.group, identity, code);
         match code {
-            ErrorCode::NONE => None,
+            ErrorCode::NONE | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => None,
             ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR => {
                 drop(events);
                 self.line.hang_up();

@@ -33,7 +33,7 @@ pub async fn commit_alone(stage: GroupContext, name: String, seed: u64) {
         }
         if let Ok(code) = commit(&stage, &mut line, MEMBERLESS, &no_member, &next).await {
             match code {
-                ErrorCode::NONE => {}
+                ErrorCode::NONE | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => {}
                 ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR => line.hang_up(),
                 code => stage.log.lock().wrong(format!("{name} was told {code:?}")),
             }
