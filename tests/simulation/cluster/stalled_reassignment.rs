@@ -51,10 +51,17 @@ async fn settle(stage: &ClientContext) {
     next_write(stage).await;
 }
 
+/// The producers may first wait for several connections to a dead broker to time out.
 async fn next_write(stage: &ClientContext) {
     let acked = || stage.history.lock().acked.len();
-    let before = acked();
-    until("a write is acknowledged", || acked() > before).await;
+    let (before, began) = (acked(), Instant::now());
+    while acked() == before {
+        assert!(
+            began.elapsed() < SETTLES_WITHIN,
+            "availability-gap: no write is acknowledged"
+        );
+        pause().await;
+    }
 }
 
 async fn kill(stage: &ClientContext, broker: usize) {
