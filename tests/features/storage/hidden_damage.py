@@ -134,6 +134,17 @@ def denied_object(case: Case) -> None:
     new.check()
 
 
+def denied_object_in_drill(case: Case) -> None:
+    """A verification names the denial, and not the drill's lack of ownership."""
+    denied: list[str] = []
+    endpoint = use_archive_class(case, denied, (403, "AccessDenied"))
+    old = case.lost()
+    drill = case.empty(old, storage_endpoint=endpoint)
+    ottla(drill.bootstrap, "cluster", "restore")
+    denied.append(old.archive(EVENTS).records[1].name)
+    expect_in(failure(drill.bootstrap, "cluster", "verify", "--deep"), "FAILED: cannot read object")
+
+
 def missing_newest_metadata(case: Case) -> None:
     old, backups = case.backed_up(**NO_PERIODIC_BACKUP), f"{case.prefix.name}/cluster/"
     before = set(case.store.names(backups))
@@ -181,6 +192,7 @@ CASES = (
     archived_large_object,
     lost_encryption_key,
     denied_object,
+    denied_object_in_drill,
     missing_newest_metadata,
     missing_newest_head,
     missing_owner,
