@@ -14,6 +14,14 @@ use crate::sync::configs::OVERCOMPACTED;
 use crate::unmirrored;
 
 pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
+    with_unmirrored(environment, link).await.0
+}
+
+/// Also returns all selected topics that had no mirror when the source was last listed.
+pub(crate) async fn with_unmirrored(
+    environment: &Environment,
+    link: &Link,
+) -> (LinkStatus, Vec<String>) {
     let (topics, controller) = (
         environment.mirrors(&link.name, |_| true),
         environment.context.controller.leader(),
@@ -44,10 +52,11 @@ pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
         let progress = total.topics.remove(&it.id.to_string()).unwrap_or_default();
         of_mirror(link, it, progress)
     });
-    let syncs = syncs.unwrap_or_else(|| [("controller".to_owned(), unknown)].into());
+    let mut syncs = syncs.unwrap_or_else(|| [("controller".to_owned(), unknown)].into());
+    let without_mirror = unmirrored::take_last_seen(&mut syncs);
     // A working topics task knows which local topics the source has too.
     let is_syncing = !link.is_paused && syncs.get("topics").is_some_and(|it| it.problem.is_none());
-    LinkStatus {
+    let status = LinkStatus {
         name: link.name.clone(),
         source_cluster: link.source_cluster.clone(),
         is_paused: link.is_paused,
@@ -71,7 +80,8 @@ pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
             true => None,
             false => unmirrored::local_warning(environment, link),
         },
-    }
+    };
+    (status, without_mirror)
 }
 
 pub(crate) fn of_mirror(

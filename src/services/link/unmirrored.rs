@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin_client::links::{LinkStatus, SyncStatus};
+use ottla_admin_client::links::SyncStatus;
 use ottla_state::links::Link;
 use ottla_state::metadata::ClusterMetadata;
 
@@ -36,35 +36,41 @@ pub(crate) fn add_last_seen(
             ..Default::default()
         };
         let task = syncs.entry("topics".to_owned()).or_insert(paused);
-        task.warnings.push(format!("{MISSING}{names}"));
+        // Not abridged, because a failover may select any of them.
+        task.warnings.push(format!("{MISSING}{}", names.join(", ")));
     }
 }
 
-/// Returns the abridged list that [`add_last_seen`] has added in the controller leader.
-pub(crate) fn last_seen(status: &LinkStatus) -> impl Iterator<Item = &str> {
-    let warnings = status.syncs.values().flat_map(|it| &it.warnings);
-    warnings
-        .filter_map(|it| it.strip_prefix(MISSING))
-        .flat_map(|it| it.split(", "))
+/// Returns the names that [`add_last_seen`] has added in the controller leader, and abridges their
+/// warning.
+pub(crate) fn take_last_seen(syncs: &mut BTreeMap<String, SyncStatus>) -> Vec<String> {
+    for warning in syncs.values_mut().flat_map(|it| &mut it.warnings) {
+        if let Some(names) = warning.strip_prefix(MISSING) {
+            let names = Vec::from_iter(names.split(", ").map(str::to_owned));
+            *warning = format!("{MISSING}{}", abridged(names.clone()).join(", "));
+            return names;
+        }
+    }
+    Vec::new()
 }
 
 /// Warns of the local topics that would block a mirror. This needs only the metadata.
 pub(crate) fn local_warning(environment: &Environment, link: &Link) -> Option<String> {
     let names = environment.read(|it| Vec::from_iter(it.topics().map(|it| it.name.clone())));
-    let names = list(environment, link, names)?;
+    let names = abridged(list(environment, link, names)?).join(", ");
     Some(format!(
         "these local topics match the link but are not its mirrors, so if the source has them too, its records are missing here: {names}"
     ))
 }
 
-/// Joins the names that the link selects and has no mirror of, if there are any.
-fn list(environment: &Environment, link: &Link, mut names: Vec<String>) -> Option<String> {
+/// Returns the names that the link selects and has no mirror of, if there are any.
+fn list(environment: &Environment, link: &Link, mut names: Vec<String>) -> Option<Vec<String>> {
     environment.read(|it| names.retain(|name| !is_mirror(it, link, name)));
     if !names.is_empty() {
         let is_selected = selector(link).ok()?;
         names.retain(|it| is_selected(it.as_str()));
     }
-    (!names.is_empty()).then(|| abridged(names).join(", "))
+    (!names.is_empty()).then_some(names)
 }
 
 fn is_mirror(metadata: &ClusterMetadata, link: &Link, name: &str) -> bool {

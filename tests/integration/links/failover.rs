@@ -499,3 +499,25 @@ fn a_failover_fails_for_a_topic_whose_mirror_was_refused() {
     let failover = "link failover old --all --apply --format json";
     assert_fails(target, failover, 1, "cannot fail over: a.b\n");
 }
+
+#[test]
+fn a_failover_fails_for_a_topic_that_the_abridged_warning_omits() {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    let taken = Vec::from_iter((10..22).map(|it| format!("logs-{it}"))).join(" ");
+    run(target, "link create old --topics .*");
+    for broker in [target, source] {
+        run(
+            broker,
+            &format!("topic create {taken} shop-taken --partitions 1"),
+        );
+    }
+    // Once this has a mirror, the link has also seen the earlier topics.
+    run(source, "topic create shop-orders --partitions 1");
+    await_output(target, "link describe old", "shop-orders");
+    await_output(target, "link describe old", "logs-19, and 3 more");
+
+    let failover = "link failover old --topics shop-.*";
+    assert_fails(target, failover, 1, "cannot fail over: shop-taken\n");
+    run(target, "link failover old --topics shop-orders");
+}

@@ -30,8 +30,9 @@ pub(super) async fn decide(
         )));
     }
     // The status is read first, so that a mirror that is created meanwhile is not overlooked.
-    let status = status::of(environment, &link).await;
+    let (status, mut without_mirror) = status::with_unmirrored(environment, &link).await;
     let wanted = Patterns::new(&options.topics).map_err(Error::invalid)?;
+    without_mirror.retain(|it| wanted.matches(it));
     let (selected, _) = select(environment, &link, &options.topics)?;
     // A demotion may wait for a transaction to time out, which must not delay the other topics.
     let (demoting, mut topics): (Vec<_>, Vec<_>) = selected
@@ -40,10 +41,7 @@ pub(super) async fn decide(
     let mut outcome = Outcome {
         topics: topics.iter().map(|it| it.name.clone()).collect(),
         demoting: demoting.into_iter().map(|it| it.name).collect(),
-        without_mirror: unmirrored::last_seen(&status)
-            .filter(|it| wanted.matches(it))
-            .map(str::to_owned)
-            .collect(),
+        without_mirror: abridged(without_mirror),
         ..Default::default()
     };
     topics.retain(MirroredTopic::follows_source);
