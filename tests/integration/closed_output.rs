@@ -117,7 +117,7 @@ fn the_exit_code_is_the_result_of_the_work() {
 }
 
 #[test]
-fn nothing_is_settled_or_committed_if_stdout_was_closed_at_the_start() {
+fn nothing_is_settled_or_committed_if_stdout_is_not_writable() {
     let server = Server::start_with(|config| config.groups.initial_rebalance_delay_ms = 0);
     let ok = |line: &str, input: &[u8]| {
         output_text(server.address(), &Vec::from_iter(line.split(' ')), input)
@@ -132,6 +132,11 @@ fn nothing_is_settled_or_committed_if_stdout_was_closed_at_the_start() {
             .output();
         output.unwrap().status.code()
     };
+    let assert_refused = |line: &str| {
+        for unwritable in [">&-", "1< /dev/null"] {
+            assert_eq!(exit(line, unwritable), Some(1), "{line} {unwritable}");
+        }
+    };
     ok("queue create jobs", b"");
     ok("produce jobs", b"first\nsecond\nthird\n");
 
@@ -139,16 +144,21 @@ fn nothing_is_settled_or_committed_if_stdout_was_closed_at_the_start() {
         "consume jobs --queue jobs --num 1",
         "consume jobs --group billing --num 1",
     ] {
-        assert_eq!(exit(line, ">&-"), Some(1), "{line}");
+        assert_refused(line);
         // The second is open for reading too, like Python's `subprocess.DEVNULL`.
         for discard in ["> /dev/null", "1<> /dev/null"] {
             assert_eq!(exit(line, discard), Some(0), "{line} {discard}");
         }
         assert_eq!(ok(line, b""), "third\n", "{line}");
     }
-    for line in ["user set alice", "topic export jobs"] {
-        assert_eq!(exit(line, ">&-"), Some(1), "{line}");
+    for line in [
+        "user set alice",
+        "topic export jobs",
+        "group export billing",
+    ] {
+        assert_refused(line);
     }
+    assert!(!ok("user list", b"").contains("alice"));
 }
 
 #[test]

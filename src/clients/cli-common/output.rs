@@ -10,6 +10,7 @@ use std::io::{self, Write};
 
 use ottla_base::platform::was_stdout_closed;
 use ottla_base::printable::shown;
+use rustix::fs::{OFlags, fcntl_getfl};
 use serde_json::Value;
 use unicode_width::UnicodeWidthStr as _;
 
@@ -28,11 +29,13 @@ pub fn print_stderr(text: &str) {
     let _ = io::stderr().write_all(text.as_bytes());
 }
 
-/// Fails if standard output was closed at the start, as with `>&-`. Writes succeed regardless, so
-/// a command must call this if its output cannot be lost.
+/// Fails if standard output was closed at the start, as with `>&-`, or is read-only. Rust reports
+/// writes to it as successful, so a command must call this if its output cannot be lost.
 pub fn check_stdout_is_open() -> io::Result<()> {
     if was_stdout_closed() {
         Err(io::Error::other("it was closed when the command started"))
+    } else if !fcntl_getfl(io::stdout())?.intersects(OFlags::WRONLY | OFlags::RDWR) {
+        Err(io::Error::other("it is open only for reading"))
     } else {
         Ok(())
     }
