@@ -149,6 +149,17 @@ fn the_default_throttle_survives_a_restart_and_an_override_does_not() {
 }
 
 #[test]
+fn removing_the_brokers_throttles_warns_of_the_default_one() {
+    let broker = Process::start(&[]);
+    let off = ottla(broker.address(), &["partition", "throttle", "off"], b"");
+    assert!(off.status.success() && off.stderr.is_empty(), "{off:?}");
+
+    text(&broker, &format!("broker config set {LEADER_RATE}=7MB/s"));
+    let advice = format!("`ottla broker config delete {LEADER_RATE}`");
+    assert_fails(&broker, "partition throttle off", 0, &advice);
+}
+
+#[test]
 fn a_logger_changes_what_the_broker_logs() {
     let broker = Process::start(&[("LOG_LEVEL", "info")]);
     let level = |name: &str| {

@@ -3,13 +3,16 @@
 use ottla_admin_client::cluster_status::BROKER_RESOURCE;
 use ottla_admin_client::configs::parse_value;
 use ottla_admin_client::configs::{DELETE, SET};
+use ottla_base::printable::shown;
 use ottla_cli_common::connect::{Connect, Failure};
 use ottla_cli_common::host::units::in_units;
+use ottla_cli_common::notice;
 use ottla_cli_common::output::print_text;
 use ottla_client::{Client, ClientError};
 use ottla_config::lenient;
-use ottla_protocol::messages::IncrementalAlterConfigsRequest;
+use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use ottla_state::metadata::configs::THROTTLE_RATES;
 
 use super::selection::id_list;
@@ -57,11 +60,37 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let brokers: Vec<i32> = client.brokers().keys().copied().collect();
     set_throttle(&mut client, &brokers, args.rate.0).await?;
+    if args.rate.0.is_none() {
+        warn_of_defaults(&mut client).await;
+    }
     let brokers = id_list(&brokers);
     print_text(&match args.rate.0 {
         Some(rate) => format!("Brokers {brokers} are throttled to {}/s.\n", in_units(rate)),
         None => format!("The throttle of brokers {brokers} is removed.\n"),
     })
+}
+
+/// Names the cluster-wide throttles, which apply to every broker that has none of its own.
+async fn warn_of_defaults(client: &mut Client) {
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: BROKER_RESOURCE,
+            resource_name: "".into(),
+            configuration_keys: Some(THROTTLE_RATES.map(Into::into).into()),
+        }],
+        ..Default::default()
+    };
+    // The change has been made, so a failure here must not fail the command.
+    let results = client.call_any(&request).await.unwrap_or_default().results;
+    for config in results.iter().flat_map(|it| &it.configs) {
+        if let Some(Ok(rate)) = config.value.as_deref().map(str::parse) {
+            notice!(
+                "ottla: the cluster-wide throttle of {}/s still applies; remove it with `ottla broker config delete {}`",
+                in_units(rate),
+                shown(&config.name)
+            );
+        }
+    }
 }
 
 /// Sets or removes the throttle of those of the brokers that are online.
