@@ -68,6 +68,13 @@ check_lanes() {
   done
 }
 
+# Spelling; a prebuilt binary from PyPI, seconds instead of minutes.
+typos() {
+  local home="${XDG_CACHE_HOME:-$HOME/.cache}/ottla-ci/typos-1.52.0"
+  [ -x "$home/bin/typos" ] || { python3 -m venv "$home" && "$home/bin/pip" install -q typos==1.52.0; }
+  "$home/bin/typos" --format brief
+}
+
 # `--all-targets` leaves out the simulation, because `cargo test` does.
 clippy() {
   cargo clippy --quiet --locked "$@" --all-targets -- -D warnings
