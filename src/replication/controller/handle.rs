@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,7 +31,7 @@ use ottla_state::access::{Client, Operation, ResourceType};
 use ottla_state::group_config::GroupConfig;
 use ottla_state::groups::{AclIdentity, TopicInfo, Topics};
 use ottla_state::metadata::balance::BalancerInputs;
-use ottla_state::metadata::{ClusterMetadata, Record, record};
+use ottla_state::metadata::{ClusterMetadata, ClusterVersion, Record, record};
 use ottla_state::topic_config::{BrokerValues, TopicConfig, Values};
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, watch};
 use tokio::time::Instant;
@@ -167,6 +168,8 @@ pub struct ControllerHandle {
     served: Notify,
     /// The metadata version that this broker's replicas reflect.
     reconciled: watch::Sender<Option<RaftIndex>>,
+    /// The newest durability version for which [`Self::confirm_durability`] has succeeded.
+    confirmed_durability: AtomicU64,
     broker: BrokerId,
     fixed: Values,
 }
@@ -218,6 +221,7 @@ impl ControllerHandle {
             producer_ids,
             served,
             reconciled: watch::Sender::new(None),
+            confirmed_durability: AtomicU64::new(0),
             broker,
             fixed,
         }
@@ -518,8 +522,38 @@ impl ControllerHandle {
     /// # Errors
     /// Returns the id of a reachable broker that did not catch up in time.
     pub async fn await_everywhere(&self) -> Result<(), BrokerId> {
-        let (node, index, deadline) =
-            (self.node(), self.applied(), Instant::now() + COMMIT_TIMEOUT);
+        self.await_peers(self.applied()).await
+    }
+
+    /// Waits until the replicas of every reachable broker have applied all changes of durability.
+    ///
+    /// # Errors
+    /// Returns the id of a reachable broker that did not apply them in time.
+    pub async fn confirm_durability(&self) -> Result<(), BrokerId> {
+        let (version, level) = self.read(|it| (it.durability_version(), it.cluster_version()));
+        let remote = async {
+            // Brokers of older cluster versions cannot be asked.
+            match level >= ClusterVersion::SECURITY {
+                true => self.await_peers(version).await,
+                false => Ok(()),
+            }
+        };
+        let (local, remote) = tokio::join!(biased; self.confirm_reconciled(version), remote);
+        local.then_some(()).ok_or(self.broker).and(remote)?;
+        self.confirmed_durability
+            .fetch_max(version.0, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Returns whether [`Self::confirm_durability`] has succeeded since durability last changed.
+    #[must_use]
+    pub fn is_durability_confirmed(&self) -> bool {
+        self.read(ClusterMetadata::durability_version).0
+            <= self.confirmed_durability.load(Ordering::Relaxed)
+    }
+
+    async fn await_peers(&self, index: RaftIndex) -> Result<(), BrokerId> {
+        let (node, deadline) = (self.node(), Instant::now() + COMMIT_TIMEOUT);
         let waits = node
             .peers()
             .addresses()

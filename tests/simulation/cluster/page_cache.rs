@@ -7,8 +7,10 @@ use ottla_base::ids::ReplicaId;
 use ottla_broker::Tuning;
 use ottla_log::disk::{Disk, Open};
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::{
+    AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs,
+};
 use tokio::time::sleep;
 
 use super::clients::{ClientContext, pause};
@@ -59,6 +61,21 @@ async fn alter(stage: &ClientContext, broker: usize, name: &str, value: &str) ->
     response.responses[0].error_code
 }
 
+/// Removes all configs of the topic with AlterConfigs, through `broker`.
+async fn reset(stage: &ClientContext, broker: usize) -> ErrorCode {
+    let request = AlterConfigsRequest {
+        resources: vec![alter_configs::AlterConfigsResource {
+            resource_type: 2,
+            resource_name: stage.topic.into(),
+            configs: Vec::new(),
+        }],
+        ..Default::default()
+    };
+    let mut client = stage.connect(&host(broker)).await.expect("the broker runs");
+    let response = client.call(1, &request).await.expect("it responds");
+    response.responses[0].error_code
+}
+
 /// Creates the topic, and keeps one broker busy opening another topic on a slow disk. Returns that
 /// broker and the controller leader.
 async fn with_busy_broker(stage: &ClientContext, latency: Duration) -> (usize, usize) {
@@ -100,6 +117,43 @@ fn a_switch_to_fsync_succeeds_only_when_every_broker_syncs() {
         while alter(&stage, leader, DURABILITY, "fsync").await != ErrorCode::NONE {}
         let unsynced = stage.of_replicas(|it| it.group().flusher().is_page_cache());
         assert_eq!(unsynced, [false; BROKERS]);
+    });
+}
+
+#[test]
+fn the_retry_of_a_switch_to_fsync_by_omission_waits_too() {
+    own_process!();
+    play(1, Tuning::default(), &[], async |stage, _| {
+        let stage = with_page_cache(stage);
+        let (busy, leader) = with_busy_broker(&stage, Duration::from_secs(20)).await;
+        for broker in [leader, leader, (busy + 1) % BROKERS] {
+            assert_eq!(reset(&stage, broker).await, ErrorCode::REQUEST_TIMED_OUT);
+        }
+
+        stage.cluster.brokers[busy].slow_down(None);
+        while reset(&stage, leader).await != ErrorCode::NONE {}
+        let unsynced = stage.of_replicas(|it| it.group().flusher().is_page_cache());
+        assert_eq!(unsynced, [false; BROKERS]);
+    });
+}
+
+#[test]
+fn an_unchanged_alter_configs_does_not_wait_for_a_busy_broker() {
+    own_process!();
+    play(1, Tuning::default(), &[], async |stage, mut turn| {
+        let stage = with_page_cache(stage);
+        stage.create_topic(&mut turn).await;
+        whole(&stage).await;
+        assert_eq!(reset(&stage, 0).await, ErrorCode::NONE);
+
+        let stage = ClientContext {
+            configs: &[],
+            ..stage
+        };
+        with_busy_broker(&stage, Duration::from_secs(20)).await;
+        for broker in 0..BROKERS {
+            assert_eq!(reset(&stage, broker).await, ErrorCode::NONE);
+        }
     });
 }
 

@@ -11,7 +11,7 @@ use ottla_state::access::Operation;
 use ottla_state::broker_config::{CONNECTIONS, DynamicConfigs};
 use ottla_state::group_config;
 use ottla_state::metadata::configs::DRAIN;
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion, ControllerError, Record, Resource};
+use ottla_state::metadata::{ClusterMetadata, ControllerError, Record, Resource};
 use ottla_state::topic_config::{DURABILITY, Values};
 
 use crate::call::Call;
@@ -121,24 +121,13 @@ pub(super) async fn alter_each<R, F: Future<Output = Result<Confirm, ApiError>>>
         altered.push((name, outcome));
     }
 
-    let (version, level) = controller.read(|it| (it.version(), it.cluster_version()));
+    let version = controller.read(ClusterMetadata::version);
     let mut applied = Ok(());
     if altered.iter().any(|(_, it)| *it == Ok(Confirm::Everywhere)) {
         // Wait even if nothing has changed, because this may be the retry of a request that timed out.
-        let local = async {
-            let is_applied = controller.confirm_reconciled(version).await;
-            is_applied.then_some(()).ok_or(call.context.broker)
-        };
-        let remote = async {
-            // Brokers of older cluster versions cannot be asked.
-            match level >= ClusterVersion::SECURITY {
-                true => controller.await_everywhere().await,
-                false => Ok(()),
-            }
-        };
-        let (local, remote) = tokio::join!(biased; local, remote);
-        applied = local.and(remote);
-    } else if version != before {
+        applied = controller.confirm_durability().await;
+    }
+    if applied.is_ok() && version != before {
         // The client's next request to this broker should see the new configs.
         controller.wait_reconciled(version).await;
     }

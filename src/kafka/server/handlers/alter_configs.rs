@@ -77,6 +77,9 @@ async fn replace(
     let changed = alter::change(call, (resource_type, name), validate_only, decide).await?;
     Ok(if validate_only {
         Confirm::Nowhere
+    } else if changed.is_empty() && !call.context.controller.is_durability_confirmed() {
+        // This may be the retry of a request that changed the durability by omitting it.
+        Confirm::Everywhere
     } else {
         Confirm::of(changed.iter().map(String::as_str).chain(names))
     })
