@@ -309,6 +309,10 @@ impl Classic {
             .commit(&mut self.line, &self.reads_as)
             .await?
             .ok()?;
+        // A commit is retried while the coordinator's metadata is behind (decision 8).
+        if code == ErrorCode::COORDINATOR_LOAD_IN_PROGRESS {
+            return None;
+        }
         if !code.is_error() {
             self.me.status().acked += 1;
         }
@@ -325,7 +329,7 @@ impl Classic {
             .lock()
             .refused(self.spec.group, &self.identity, code);
         match code {
-            ErrorCode::NONE | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => None,
+            ErrorCode::NONE => None,
             ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::ILLEGAL_GENERATION => Some(Next::Join),
             ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR => {
                 self.line.hang_up();

@@ -374,6 +374,10 @@ impl Consumer {
             .commit(&mut self.line, &self.identity)
             .await?
             .ok()?;
+        // A commit is retried while the coordinator's metadata is behind (decision 8).
+        if code == ErrorCode::COORDINATOR_LOAD_IN_PROGRESS {
+            return None;
+        }
         if !code.is_error() {
             self.me.status().acked += 1;
         }
@@ -386,7 +390,7 @@ impl Consumer {
         let mut events = self.stage.log.lock();
         events.refused(self.spec.group, identity, code);
         match code {
-            ErrorCode::NONE | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => None,
+            ErrorCode::NONE => None,
             ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR => {
                 drop(events);
                 self.line.hang_up();
