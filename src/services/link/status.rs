@@ -78,7 +78,7 @@ pub(crate) async fn with_unmirrored(
         syncs,
         local_topics_warning: match is_syncing {
             true => None,
-            false => unmirrored::local_warning(environment, link),
+            false => unmirrored::local_warning(environment, link, |_| true),
         },
     };
     (status, without_mirror)

@@ -55,8 +55,13 @@ pub(crate) fn take_last_seen(syncs: &mut BTreeMap<String, SyncStatus>) -> Vec<St
 }
 
 /// Warns of the local topics that would block a mirror. This needs only the metadata.
-pub(crate) fn local_warning(environment: &Environment, link: &Link) -> Option<String> {
-    let names = environment.read(|it| Vec::from_iter(it.topics().map(|it| it.name.clone())));
+pub(crate) fn local_warning(
+    environment: &Environment,
+    link: &Link,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Option<String> {
+    let mut names = environment.read(|it| Vec::from_iter(it.topics().map(|it| it.name.clone())));
+    names.retain(|it| is_wanted(it));
     let names = abridged(list(environment, link, names)?).join(", ");
     Some(format!(
         "these local topics match the link but are not its mirrors, so if the source has them too, its records are missing here: {names}"

@@ -519,5 +519,12 @@ fn a_failover_fails_for_a_topic_that_the_abridged_warning_omits() {
 
     let failover = "link failover old --topics shop-.*";
     assert_fails(target, failover, 1, "cannot fail over: shop-taken\n");
+    // This warning is all that remains after a controller election.
+    assert_fails(
+        target,
+        failover,
+        1,
+        "its records are missing here: shop-taken\n",
+    );
     run(target, "link failover old --topics shop-orders");
 }

@@ -88,9 +88,8 @@ pub(super) async fn decide(
         ]
         .concat();
     }
-    outcome
-        .warnings
-        .extend(unmirrored::local_warning(environment, &link));
+    let local = unmirrored::local_warning(environment, &link, |it| wanted.matches(it));
+    outcome.warnings.extend(local);
 
     let highest = ProducerId(
         facts
