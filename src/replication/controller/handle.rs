@@ -168,7 +168,7 @@ pub struct ControllerHandle {
     served: Notify,
     /// The metadata version that this broker's replicas reflect.
     reconciled: watch::Sender<Option<RaftIndex>>,
-    /// The newest durability version for which [`Self::confirm_durability`] has succeeded.
+    /// The newest durability version that every broker is known to have applied.
     confirmed_durability: AtomicU64,
     broker: BrokerId,
     fixed: Values,
@@ -522,7 +522,7 @@ impl ControllerHandle {
     /// # Errors
     /// Returns the id of a reachable broker that did not catch up in time.
     pub async fn await_everywhere(&self) -> Result<(), BrokerId> {
-        self.await_peers(self.applied()).await
+        self.await_peers(self.applied()).await.map(drop)
     }
 
     /// Waits until the replicas of every reachable broker have applied all changes of durability.
@@ -535,24 +535,27 @@ impl ControllerHandle {
             // Brokers of older cluster versions cannot be asked.
             match level >= ClusterVersion::SECURITY {
                 true => self.await_peers(version).await,
-                false => Ok(()),
+                false => Ok(false),
             }
         };
         let (local, remote) = tokio::join!(biased; self.confirm_reconciled(version), remote);
-        local.then_some(()).ok_or(self.broker).and(remote)?;
-        self.confirmed_durability
-            .fetch_max(version.0, Ordering::Relaxed);
+        let is_everywhere = local.then_some(()).ok_or(self.broker).and(remote)?;
+        if is_everywhere {
+            self.confirmed_durability
+                .fetch_max(version.0, Ordering::Relaxed);
+        }
         Ok(())
     }
 
-    /// Returns whether [`Self::confirm_durability`] has succeeded since durability last changed.
+    /// Returns whether every broker is known to have applied all changes of durability.
     #[must_use]
     pub fn is_durability_confirmed(&self) -> bool {
         self.read(ClusterMetadata::durability_version).0
             <= self.confirmed_durability.load(Ordering::Relaxed)
     }
 
-    async fn await_peers(&self, index: RaftIndex) -> Result<(), BrokerId> {
+    /// Returns `false` if an unreachable broker was skipped.
+    async fn await_peers(&self, index: RaftIndex) -> Result<bool, BrokerId> {
         let (node, deadline) = (self.node(), Instant::now() + COMMIT_TIMEOUT);
         let waits = node
             .peers()
@@ -565,14 +568,15 @@ impl ControllerHandle {
                     .filter(|_| !node.is_silent_for(broker, SUSPECT_AFTER))
                 {
                     match calls::await_applied(&link, index).await {
-                        Ok(true) => break,
+                        Ok(true) => return Ok(true),
                         _ if Instant::now() >= deadline => return Err(broker),
                         _ => tokio::time::sleep(RETRY_BACKOFF).await,
                     }
                 }
-                Ok(())
+                Ok(false)
             });
-        futures::future::join_all(waits).await.into_iter().collect()
+        let results = futures::future::join_all(waits).await;
+        results.into_iter().try_fold(true, |all, it| Ok(it? && all))
     }
 
     /// Like [`Self::catch_up`], but retries for as long as a change would, in case a controller

@@ -76,6 +76,11 @@ async fn reset(stage: &ClientContext, broker: usize) -> ErrorCode {
     response.responses[0].error_code
 }
 
+fn is_confirmed(stage: &ClientContext, broker: usize) -> bool {
+    let running = stage.cluster.brokers[broker].running().expect("it runs");
+    running.controller.is_durability_confirmed()
+}
+
 /// Creates the topic, and keeps one broker busy opening another topic on a slow disk. Returns that
 /// broker and the controller leader.
 async fn with_busy_broker(stage: &ClientContext, latency: Duration) -> (usize, usize) {
@@ -129,6 +134,10 @@ fn the_retry_of_a_switch_to_fsync_by_omission_waits_too() {
         for broker in [leader, leader, (busy + 1) % BROKERS] {
             assert_eq!(reset(&stage, broker).await, ErrorCode::REQUEST_TIMED_OUT);
         }
+        // This retry also changes another config.
+        let code = alter(&stage, leader, "retention.ms", "-1").await;
+        assert_eq!(code, ErrorCode::NONE);
+        assert_eq!(reset(&stage, leader).await, ErrorCode::REQUEST_TIMED_OUT);
 
         stage.cluster.brokers[busy].slow_down(None);
         while reset(&stage, leader).await != ErrorCode::NONE {}
@@ -145,6 +154,7 @@ fn an_unchanged_alter_configs_does_not_wait_for_a_busy_broker() {
         stage.create_topic(&mut turn).await;
         whole(&stage).await;
         assert_eq!(reset(&stage, 0).await, ErrorCode::NONE);
+        assert!(is_confirmed(&stage, 0));
 
         let stage = ClientContext {
             configs: &[],
@@ -175,6 +185,10 @@ fn a_switch_to_fsync_succeeds_while_a_broker_is_down() {
         assert_eq!(code, ErrorCode::NONE);
         let unsynced = stage.of_replicas(|it| it.group().flusher().is_page_cache());
         assert_eq!(unsynced, [false; 2]);
+        assert!(
+            !is_confirmed(&stage, 0),
+            "a retry must ask the skipped broker"
+        );
     });
 }
 

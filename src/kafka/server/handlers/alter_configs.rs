@@ -77,8 +77,8 @@ async fn replace(
     let changed = alter::change(call, (resource_type, name), validate_only, decide).await?;
     Ok(if validate_only {
         Confirm::Nowhere
-    } else if changed.is_empty() && !call.context.controller.is_durability_confirmed() {
-        // This may be the retry of a request that changed the durability by omitting it.
+    } else if !call.context.controller.is_durability_confirmed() {
+        // Omitting the durability sets it too, and an earlier attempt may have committed that.
         Confirm::Everywhere
     } else {
         Confirm::of(changed.iter().map(String::as_str).chain(names))
