@@ -278,6 +278,15 @@ async fn offline_on(client: &mut Client, broker: i32) -> Result<Vec<String>, Cli
         .collect())
 }
 
+/// `replicas` comes from a separate request, so it may be older or newer than the reassignment.
+fn old_and_new_voters(replicas: &[i32], adding: &[i32], removing: &[i32]) -> [Vec<i32>; 2] {
+    let staying = replicas
+        .iter()
+        .filter(|it| !adding.contains(it) && !removing.contains(it));
+    // A broker whose disk was wiped is in both lists: it remains a voter but is not in sync.
+    [removing, adding].map(|more| staying.clone().chain(more).copied().collect())
+}
+
 fn name_of(partition: &Partition) -> String {
     format!("partition {}-{}", partition.topic, partition.partition)
 }
@@ -429,14 +438,7 @@ async fn partition_quorums(client: &mut Client) -> Result<Vec<Quorum>, ClientErr
             quorums.push(quorum);
             continue;
         };
-        // A broker whose disk was wiped is in both lists: it remains a voter but is not in sync.
-        for (without, unless) in [(adding, removing), (removing, adding)] {
-            let voters = quorum
-                .voters
-                .iter()
-                .filter(|it| !without.contains(it) || unless.contains(it))
-                .copied()
-                .collect();
+        for voters in old_and_new_voters(&quorum.voters, adding, removing) {
             quorums.push(Quorum {
                 voters,
                 ..quorum.clone()
@@ -507,5 +509,14 @@ mod tests {
             [false, true].map(|allow| verdict(&[1, 2], &all, &all, allow)),
             ["never", "yes"]
         );
+    }
+
+    #[test]
+    fn a_reassignment_has_the_same_voters_whenever_the_metadata_was_read() {
+        for replicas in [&[1, 2, 3][..], &[1, 2, 4, 3], &[1, 2, 4]] {
+            let voters = old_and_new_voters(replicas, &[4], &[3]);
+            assert_eq!(voters, [[1, 2, 3], [1, 2, 4]], "{replicas:?}");
+        }
+        assert_eq!(old_and_new_voters(&[1, 2, 3], &[3], &[3]), [[1, 2, 3]; 2]);
     }
 }
