@@ -75,10 +75,10 @@ typos() {
   "$home/bin/typos" --format brief
 }
 
-# `--all-targets` leaves out the simulation, because `cargo test` does.
+# The simulation is not a default member. With the root package, it gets the same features and so shares the work.
 clippy() {
   cargo clippy --quiet --locked "$@" --all-targets -- -D warnings
-  cargo clippy --quiet --locked "$@" --test simulation -- -D warnings
+  cargo clippy --quiet --locked "$@" --package ottla --package ottla-simulation --test simulation -- -D warnings
 }
 
 stage_report() {
