@@ -37,7 +37,7 @@ const FOLDERS: [&str; 7] = [
     "tools",
 ];
 /// Crates without a runtime, a clock, randomness or threads.
-const PURE: &[&str] = &["protocol", "log", "schema", "state"];
+const PURE: &[&str] = &["protocol", "log", "machine", "schema", "state"];
 /// Words that a pure crate must not use, and what to do instead. `crates.rs` checks its
 /// dependencies.
 const IMPURE_WORDS: &[(&str, &str)] = &[

@@ -8,4 +8,5 @@ pub mod flaws;
 pub mod ids;
 pub mod platform;
 pub mod printable;
+pub mod scope;
 pub mod sync;

@@ -29,9 +29,7 @@ use ottla_log::disk::Lane;
 use ottla_log::entry::{EntryBody, EntrySummary, RaftEntryKind};
 use ottla_log::journal::Journal;
 use ottla_log::{Checkpoint, Log, LogError, SegmentInfo};
-use ottla_state::archive::ArchiveMarks;
-use ottla_state::transaction_state::TransactionOffsets;
-use ottla_state::{CommittedEntry, Payload};
+use ottla_machine::{ArchiveMarks, CommittedEntry, Payload, TransactionOffsets};
 use tokio::sync::oneshot;
 
 use crate::shard;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, PartitionId, Term};
-use ottla_state::metadata::PartitionScope;
+use ottla_base::scope::PartitionScope;
 
 use crate::liveness::{Ack, Beat};
 use crate::transport::ReplicaHandle;

@@ -9,9 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_base::ids::Offset;
 use ottla_base::sync::Mutex;
-use ottla_state::archive::ArchiveMarks;
-use ottla_state::transaction_state::TransactionOffsets;
-use ottla_state::{CommittedEntry, MachineError, StateMachine};
+use ottla_machine::{ArchiveMarks, CommittedEntry, MachineError, StateMachine, TransactionOffsets};
 
 /// A state decoded from a snapshot. Calling the closure replaces the state machine's current state
 /// with it.

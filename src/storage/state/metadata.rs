@@ -46,7 +46,6 @@ mod replica_counts;
 pub mod restore;
 pub mod round_robin;
 mod schemas;
-mod scope;
 mod state;
 pub mod storage;
 mod tiering;

@@ -6,28 +6,7 @@
 //! bytes.
 
 use bytes::{BufMut, Bytes};
-
-/// An error from decoding a state machine command or snapshot.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum StateError {
-    /// The input is truncated.
-    #[error("unexpected end of data while reading {0}")]
-    CutShort(&'static str),
-    /// A field has a value that no release writes.
-    #[error("invalid {0}")]
-    Invalid(&'static str),
-    /// The input has extra bytes after the last field.
-    #[error("{0} unexpected trailing bytes")]
-    Trailing(usize),
-    /// A tag or version is unknown to this release, which means that a newer release wrote it.
-    #[error("unknown {what} {number}: a newer version of Ottla wrote it")]
-    Newer {
-        /// The name of the field.
-        what: &'static str,
-        /// The unknown value.
-        number: u32,
-    },
-}
+pub use ottla_machine::StateError;
 
 /// Encodes state machine commands and snapshots.
 #[derive(Debug, Default)]

@@ -12,6 +12,7 @@ use ottla_base::ids::{
     Offset, ProducerEpoch, ProducerId, ProducerIdentity, Timestamp, TransactionNumber,
 };
 use ottla_log::AbortedTxn;
+pub use ottla_machine::TransactionOffsets;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::marker::Marker;
 
@@ -21,15 +22,6 @@ use crate::state_codec::{Reader, StateError, Writer};
 /// The number of recent aborted transactions kept in memory for consumers near the end of the log.
 /// Fetches of older offsets look up aborted transactions in the log.
 const ABORTED_KEPT: usize = 16;
-
-/// The transaction offsets of a partition that `read_committed` fetches depend on.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TransactionOffsets {
-    /// The first offset of the oldest open transaction.
-    pub first_open: Option<Offset>,
-    /// The offset of the most recent abort marker.
-    pub last_abort: Option<Offset>,
-}
 
 /// A batch's role in a transaction, which determines the condition under which the leader accepts
 /// the batch.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_base::flaws::Flaws;
 use ottla_base::ids::{BrokerId, PartitionId, Term};
-use ottla_state::metadata::PartitionScope;
+use ottla_base::scope::PartitionScope;
 
 use super::claims::Claims;
 use super::directory::Directory;

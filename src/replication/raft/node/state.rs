@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{BrokerId, PartitionId, ReplicaId, Term};
+use ottla_base::scope::PartitionScope;
 use ottla_base::sync::{Mutex, MutexGuard, ReadGuard, RwLock, order};
 use ottla_log::disk::Disk;
-use ottla_state::metadata::PartitionScope;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::runtime::Handle;

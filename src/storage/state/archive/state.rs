@@ -1,7 +1,8 @@
 //! Applies archive commands.
 
 use ottla_base::ids::{Offset, Term};
-use prost::{Enumeration, Message};
+pub use ottla_machine::{ArchiveMarks, RestorePhase};
+use prost::Message;
 
 use super::command::{
     Adoption, ArchiveCommand, ArchiveKind, Beginning, Cleanup, Publication, Restoration,
@@ -13,26 +14,6 @@ use super::revision::Revision;
 
 /// Each part of the store is searched for orphans twice, because a PUT may take effect late.
 const SEARCHES: u32 = 2;
-
-/// How far a partition's restore has come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-pub enum RestorePhase {
-    /// No restore has started.
-    None = 0,
-    /// The log is being filled.
-    Started = 1,
-    /// The partition was restored.
-    Finished = 2,
-}
-
-/// The part of an archive's state that is published with the watermarks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ArchiveMarks {
-    /// Offsets below this one are read from the store.
-    pub local_start: Offset,
-    /// How far the partition's restore has come.
-    pub restore: RestorePhase,
-}
 
 /// The replicated state of a partition's archive.
 #[derive(Clone, PartialEq, Eq, Message)]

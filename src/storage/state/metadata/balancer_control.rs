@@ -23,7 +23,7 @@ impl ClusterMetadata {
             .manual
             .iter()
             .filter_map(|(topic, partitions)| {
-                let (first, last) = super::scope::from(*topic, PartitionIndex(0));
+                let (first, last) = ottla_base::scope::span_from(*topic, PartitionIndex(0));
                 let violating = self.rack_index.manual.range(first..=last).count();
                 Some((
                     self.topics.get(topic)?.name.as_str(),

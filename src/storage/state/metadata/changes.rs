@@ -8,12 +8,12 @@
 use std::collections::BTreeSet;
 
 use ottla_base::ids::{PartitionId, PartitionIndex, RaftIndex, ReplicaId, TopicId};
+pub use ottla_base::scope::PartitionScope;
+use ottla_base::scope::{EVERYTHING, Span, scope_of, span_from, spans_of};
 
 use super::configs::DRAIN;
 use super::recent_changes::Change;
 use super::record::{Record, Resource, Topic};
-pub use super::scope::PartitionScope;
-use super::scope::{EVERYTHING, Span, from};
 use super::state::ClusterMetadata;
 use super::storage::StorageChange;
 use crate::access;
@@ -33,11 +33,13 @@ impl ClusterMetadata {
             self.changes.metadata_changed = at;
         }
         let name = |topic: &TopicId| self.topics.get(topic).map(|topic| topic.name.clone());
-        let all_of = |topic: TopicId| from(topic, PartitionIndex(0));
+        let all_of = |topic: TopicId| span_from(topic, PartitionIndex(0));
         let (span, topic) = match record {
             Record::TopicCreated(topic) => (all_of(topic.id), Some(topic.name.clone())),
             Record::TopicDeleted { topic } => (all_of(*topic), name(topic)),
-            Record::PartitionsAdded { topic, first, .. } => (from(*topic, *first), name(topic)),
+            Record::PartitionsAdded { topic, first, .. } => {
+                (span_from(*topic, *first), name(topic))
+            }
             // A drain affects partitions only through the reassignments that follow it.
             Record::ConfigSet { name, .. } | Record::ConfigRemoved { name, .. }
                 if name == DRAIN =>
@@ -162,7 +164,7 @@ impl ClusterMetadata {
     #[must_use]
     pub fn partitions_changed_since(&self, version: Option<RaftIndex>) -> PartitionScope {
         match version.and_then(|version| self.changes.since(version)) {
-            Some(changes) => PartitionScope::new(changes.map(|change| change.span).collect()),
+            Some(changes) => scope_of(changes.map(|change| change.span).collect()),
             None => PartitionScope::all(),
         }
     }
@@ -232,7 +234,7 @@ impl ClusterMetadata {
                     (topic, PartitionIndex(index), &topic.partitions[begin..end])
                 })
         };
-        scope.0.iter().flat_map(in_span)
+        spans_of(scope).iter().flat_map(in_span)
     }
 }
 

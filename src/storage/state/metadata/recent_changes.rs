@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_base::ids::{BrokerId, RaftIndex};
-
-use super::scope::Span;
+use ottla_base::scope::Span;
 
 /// The maximum number of changes in the history. This many topics can be created while a broker is
 /// still opening earlier ones, without forcing a full scan.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use ottla_base::ids::{
     BrokerId, Incarnation, PartitionId, PartitionIndex, ProducerId, RaftIndex, ReplicaId, TopicId,
 };
+use ottla_base::scope::PartitionScope;
 use ottla_base::sync::order;
 
 use super::balancer_settings::BalancerSettings;
@@ -18,7 +19,6 @@ use super::rack_index::RackIndex;
 use super::recent_changes;
 use super::record::{self, DirectoryId, Endpoints, Record, Resource, Topic};
 use super::replica_counts::ReplicaCounts;
-use super::scope::PartitionScope;
 use super::storage::StorageState;
 use crate::access::Access;
 use crate::broker_config::DynamicConfigs;

@@ -195,9 +195,9 @@ fn created_and_deleted_topics_are_reported_by_name() {
 
 #[test]
 fn a_scope_lists_each_partition_only_once() {
-    let scope = PartitionScope::new(vec![
-        from(id(2), PartitionIndex(3)),
-        from(id(1), PartitionIndex(0)),
+    let scope = scope_of(vec![
+        span_from(id(2), PartitionIndex(3)),
+        span_from(id(1), PartitionIndex(0)),
     ]);
     let scope = scope.and([partition(2, 5), partition(3, 0), partition(2, 1)]);
     let map: BTreeMap<PartitionId, ()> = (1..=4)

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_base::ids::{PartitionId, PartitionIndex, TopicId};
+use crate::ids::{PartitionId, PartitionIndex, TopicId};
 
 /// An inclusive range of partition IDs. The range may include partitions that do not exist.
-pub(super) type Span = (PartitionId, PartitionId);
+pub type Span = (PartitionId, PartitionId);
 
-pub(super) const EVERYTHING: Span = (
+/// The range of all partitions.
+pub const EVERYTHING: Span = (
     PartitionId {
         topic: TopicId([0; 16]),
         partition: PartitionIndex(i32::MIN),
@@ -19,7 +20,8 @@ pub(super) const EVERYTHING: Span = (
 );
 
 /// Returns the range that covers all partitions of `topic` starting at index `first`.
-pub(super) const fn from(topic: TopicId, first: PartitionIndex) -> Span {
+#[must_use]
+pub const fn span_from(topic: TopicId, first: PartitionIndex) -> Span {
     let last = PartitionIndex(i32::MAX);
     (
         PartitionId {
@@ -33,11 +35,31 @@ pub(super) const fn from(topic: TopicId, first: PartitionIndex) -> Span {
     )
 }
 
+/// Returns the scope that covers the given ranges, which may overlap.
+#[must_use]
+pub fn scope_of(mut spans: Vec<Span>) -> PartitionScope {
+    spans.sort_unstable();
+    let mut apart: Vec<Span> = Vec::with_capacity(spans.len());
+    for (first, last) in spans {
+        match apart.last_mut() {
+            Some(before) if first <= before.1 => before.1 = before.1.max(last),
+            _ => apart.push((first, last)),
+        }
+    }
+    PartitionScope(apart)
+}
+
+/// Returns the ranges of a scope, sorted and non-overlapping.
+#[must_use]
+pub fn spans_of(scope: &PartitionScope) -> &[Span] {
+    &scope.0
+}
+
 /// A set of partitions to process. The set may include partitions that do not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionScope(
     /// The ranges, sorted and non-overlapping.
-    pub(super) Vec<Span>,
+    Vec<Span>,
 );
 
 impl PartitionScope {
@@ -50,19 +72,7 @@ impl PartitionScope {
     /// Returns the scope that covers all partitions of `topic`.
     #[must_use]
     pub fn topic(topic: TopicId) -> Self {
-        Self(vec![from(topic, PartitionIndex(0))])
-    }
-
-    pub(super) fn new(mut spans: Vec<Span>) -> Self {
-        spans.sort_unstable();
-        let mut apart: Vec<Span> = Vec::with_capacity(spans.len());
-        for (first, last) in spans {
-            match apart.last_mut() {
-                Some(before) if first <= before.1 => before.1 = before.1.max(last),
-                _ => apart.push((first, last)),
-            }
-        }
-        Self(apart)
+        Self(vec![span_from(topic, PartitionIndex(0))])
     }
 
     /// Adds partitions to the scope.
@@ -70,7 +80,7 @@ impl PartitionScope {
     pub fn and(mut self, more: impl IntoIterator<Item = PartitionId>) -> Self {
         self.0
             .extend(more.into_iter().map(|partition| (partition, partition)));
-        Self::new(self.0)
+        scope_of(self.0)
     }
 
     /// Returns whether the scope covers all partitions.
