@@ -27,15 +27,15 @@ mod show;
 mod table;
 
 use std::io;
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 use axum::extract::Request;
 use axum::response::Response;
 use dispatcher::Dispatcher;
-use ottla_admin_port::{SMALL_BODY_BYTES, announced_bytes};
-use ottla_broker::Broker;
+use ottla_admin_port::{Console, SMALL_BODY_BYTES, announced_bytes};
 use ottla_config::Config;
-use ottla_http_server::site::Site;
+use ottla_http_server::site::{LocalBroker, Site};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinSet, LocalSet};
 
@@ -45,19 +45,16 @@ const QUEUE_MAX: usize = 100;
 /// The maximum number of requests handled concurrently.
 const REQUESTS_MAX: usize = 16;
 
-/// Starts the console if the broker has an admin port and the console is enabled. The thread exits
-/// when the admin port closes.
-pub fn start(broker: &Broker, config: &Config) -> io::Result<()> {
-    let Some(address) = broker.admin_address().filter(|_| config.admin.console) else {
-        return Ok(());
-    };
-    let site = Site::new(
-        broker,
-        config,
-        address.port(),
-        broker.is_admin_local(),
-        config.admin.tls,
-    );
+/// Starts the console for the admin port at `address`, and passes it to `mount`. `is_local` is set if
+/// that port listens only on loopback. The thread exits when the admin port closes.
+pub fn start(
+    broker: LocalBroker<'_>,
+    config: &Config,
+    address: SocketAddr,
+    is_local: bool,
+    mount: impl FnOnce(Console),
+) -> io::Result<()> {
+    let site = Site::new(broker, config, address.port(), is_local, config.admin.tls);
     let scheme = if site.has_tls { "https" } else { "http" };
     let url = format!("{scheme}://{address}/");
 
@@ -69,7 +66,7 @@ pub fn start(broker: &Broker, config: &Config) -> io::Result<()> {
     std::thread::Builder::new()
         .name("console".to_owned())
         .spawn(serve)?;
-    broker.mount(console);
+    mount(console);
     tracing::info!(url, "serving the console");
     Ok(())
 }

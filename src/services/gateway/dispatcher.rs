@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use ottla_broker::Broker;
 use ottla_http_server::auth::{AuthError, Authenticator, Authorization};
 use ottla_http_server::body::BodyLimits;
 use ottla_http_server::guard::{self, Access};
@@ -76,10 +75,10 @@ impl Handler for Dispatcher {
 }
 
 impl Dispatcher {
-    pub(crate) fn new(broker: &Broker, site: Site) -> Self {
+    pub(crate) fn new(context: &Arc<Context>, site: Site) -> Self {
         let site = Arc::new(site);
         Self {
-            context: Arc::clone(broker.context()),
+            context: Arc::clone(context),
             pool: Pool::new(Arc::clone(&site)),
             site,
             authenticator: Authenticator::new("gateway"),

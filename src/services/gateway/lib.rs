@@ -24,9 +24,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use dispatcher::Dispatcher;
-use ottla_broker::Broker;
 use ottla_config::Config;
 use ottla_http_server::port::{OpenPort, PortSettings};
+use ottla_http_server::site::LocalBroker;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
@@ -54,13 +54,13 @@ impl Gateway {
     ///
     /// # Errors
     /// Fails if the configured address cannot be used.
-    pub async fn start(broker: &Broker, config: &Config) -> io::Result<Option<Self>> {
+    pub async fn start(broker: LocalBroker<'_>, config: &Config) -> io::Result<Option<Self>> {
         let settings = PortSettings {
             section: "gateway",
             listen: &config.gateway.listen,
             default_port: 8082,
             has_tls: config.gateway.tls,
-            metrics: broker.context().metrics.http.gateway.clone(),
+            metrics: broker.context.metrics.http.gateway.clone(),
         };
         if settings.address(broker, config).is_none() {
             return Ok(None);
@@ -75,7 +75,7 @@ impl Gateway {
 
         let mut sweeper = JoinSet::new();
         let handler = |site| {
-            let dispatcher = Arc::new(Dispatcher::new(broker, site));
+            let dispatcher = Arc::new(Dispatcher::new(broker.context, site));
             sweeper.spawn_on(Arc::clone(&dispatcher.pool).sweep(), &handle);
             dispatcher as _
         };

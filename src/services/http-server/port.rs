@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_broker::Broker;
 use ottla_config::{ClientCertificates, Config, HostPort, HttpListen};
 use ottla_metrics::PortMetrics;
 use ottla_net::{Connection, Listener, Network as _, TokioNetwork, descriptor_limit};
@@ -18,7 +17,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use crate::connection::{self, Handler, Peer};
-use crate::site::Site;
+use crate::site::{LocalBroker, Site};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long requests may take to finish when the broker stops.
@@ -48,10 +47,10 @@ pub struct PortSettings<'a> {
 impl PortSettings<'_> {
     /// Returns the address to listen on, or `None` if the port stays closed.
     #[must_use]
-    pub fn address(&self, broker: &Broker, config: &Config) -> Option<HostPort> {
+    pub fn address(&self, broker: LocalBroker<'_>, config: &Config) -> Option<HostPort> {
         let is_new = || {
             broker
-                .context()
+                .context
                 .controller
                 .read(|it| it.schemas().opens_default_ports())
         };
@@ -82,7 +81,7 @@ impl OpenPort {
     /// # Errors
     /// Fails if an address that was configured explicitly cannot be used.
     pub async fn open(
-        broker: &Broker,
+        broker: LocalBroker<'_>,
         config: &Config,
         settings: PortSettings<'_>,
         runtime: &Handle,
@@ -116,7 +115,7 @@ impl OpenPort {
         }
         let (stop, stopping) = watch::channel(false);
         let acceptor = Acceptor {
-            security: Arc::clone(&broker.context().security),
+            security: Arc::clone(&broker.context.security),
             tls: settings.has_tls.then(|| tls_listener(config)),
             handler: handler(site),
             metrics: settings.metrics,

@@ -1,14 +1,24 @@
 //! An HTTP port's view of its broker: the broker's host names, and the listeners to connect to.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_broker::Broker;
 use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, Credentials, LocalRoute, Login};
 use ottla_config::{CertificateFiles, ClientCertificates, Config, Mechanism};
 use ottla_schema_budget::MemoryBudget;
 use ottla_security::tls::local_config;
+use ottla_server::Context;
+
+/// What the HTTP services need from the running broker.
+#[derive(Clone, Copy)]
+pub struct LocalBroker<'a> {
+    /// The state that the broker's request handlers share.
+    pub context: &'a Arc<Context>,
+    /// The name and the bound address of each of the context's listeners.
+    pub kafka_addresses: &'a [(String, SocketAddr)],
+}
 
 /// An HTTP port and the broker behind it.
 #[derive(Clone, Debug, Default)]
@@ -56,14 +66,14 @@ pub struct SiteListener {
 impl Site {
     /// Describes one of the broker's HTTP ports.
     #[must_use]
-    pub fn new(broker: &Broker, config: &Config, port: u16, is_local: bool, has_tls: bool) -> Self {
-        let listeners = || {
-            broker
-                .context()
-                .listeners
-                .iter()
-                .zip(broker.kafka_addresses())
-        };
+    pub fn new(
+        broker: LocalBroker<'_>,
+        config: &Config,
+        port: u16,
+        is_local: bool,
+        has_tls: bool,
+    ) -> Self {
+        let listeners = || broker.context.listeners.iter().zip(broker.kafka_addresses);
         // Skip listeners that require a client certificate. A site never presents the broker's
         // certificate, which would give its users a broker's permissions.
         let entrance = |has_sasl: bool| {
@@ -111,7 +121,7 @@ impl Site {
             knows_users: listeners().any(|(it, _)| it.config.authenticates()),
             mechanisms: config.offered_mechanisms(),
             config: config.clone(),
-            budget: broker.context().schemas.budget().clone(),
+            budget: broker.context.schemas.budget().clone(),
         }
     }
 

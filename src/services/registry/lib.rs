@@ -22,9 +22,9 @@ mod wire;
 use std::io;
 use std::sync::Arc;
 
-use ottla_broker::Broker;
 use ottla_config::Config;
 use ottla_http_server::port::{OpenPort, PortSettings};
+use ottla_http_server::site::LocalBroker;
 use service::Registry;
 use tokio::runtime::Handle;
 
@@ -32,8 +32,8 @@ use tokio::runtime::Handle;
 ///
 /// # Errors
 /// Fails if the configured address cannot be used.
-pub async fn start(broker: &Broker, config: &Config) -> io::Result<Option<OpenPort>> {
-    let context = broker.context();
+pub async fn start(broker: LocalBroker<'_>, config: &Config) -> io::Result<Option<OpenPort>> {
+    let context = broker.context;
     let registry = Registry::new(context, config.registry.compatibility);
     context.schemas.api.get_or_init(|| Box::new(registry));
 

@@ -16,6 +16,7 @@ use ottla_config::{Config, Flag, kafka_hint};
 use ottla_console as console;
 use ottla_gateway::Gateway;
 use ottla_http_server::port::OpenPort;
+use ottla_http_server::site::LocalBroker;
 use ottla_link::{Links, ProfileDirectory};
 use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
 use ottla_net::TokioNetwork;
@@ -206,7 +207,7 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
         tracing::error!(%error, "could not start the watchdog thread");
         return Exit::Failed;
     }
-    if let Err(error) = console::start(&broker, &config) {
+    if let Err(error) = start_console(&broker, &config) {
         tracing::warn!(%error, "could not start the console");
     }
     let (registry, gateway) = match open_http_ports(&broker, &config).await {
@@ -246,10 +247,29 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
     stop_broker(broker, exit).await
 }
 
+fn local_broker(broker: &Broker) -> LocalBroker<'_> {
+    LocalBroker {
+        context: broker.context(),
+        kafka_addresses: broker.kafka_addresses(),
+    }
+}
+
+/// Starts the console if it is enabled and the broker has an admin port.
+fn start_console(broker: &Broker, config: &Config) -> std::io::Result<()> {
+    let Some(address) = broker.admin_address().filter(|_| config.admin.console) else {
+        return Ok(());
+    };
+    let is_local = broker.is_admin_local();
+    console::start(local_broker(broker), config, address, is_local, |console| {
+        broker.mount(console);
+    })
+}
+
 async fn open_http_ports(
     broker: &Broker,
     config: &Config,
 ) -> std::io::Result<(Option<OpenPort>, Option<Gateway>)> {
+    let broker = local_broker(broker);
     let registry = ottla_registry::start(broker, config).await?;
     Ok((registry, Gateway::start(broker, config).await?))
 }

@@ -62,7 +62,7 @@ fn a_default_port_that_is_taken_stays_closed_with_a_warning() {
     let open = async {
         let handler = |_| panic!("a closed port needs no handler");
         OpenPort::open(
-            server.broker(),
+            crate::support::server::local_broker(server.broker()),
             &Config::default(),
             settings,
             &Handle::current(),

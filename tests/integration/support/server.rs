@@ -11,6 +11,7 @@ use ottla_config::{Config, HostPort, HttpListen};
 use ottla_coordinator::CoordinatorFaultHook;
 use ottla_flush::FatalHook;
 use ottla_flush::flusher::Fatal;
+use ottla_http_server::site::LocalBroker;
 use ottla_log::disk::Disk;
 use ottla_log::disk::mem_disk::MemDisk;
 use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
@@ -222,7 +223,7 @@ impl Builder {
             }
         })?;
         runtime
-            .block_on(ottla_registry::start(&broker, &without_port))
+            .block_on(ottla_registry::start(local_broker(&broker), &without_port))
             .unwrap();
         Ok(Server {
             running: Some((runtime, broker)),
@@ -241,5 +242,12 @@ pub fn copy(from: &Path, to: &Path) {
         } else {
             std::fs::copy(entry.path(), to).unwrap();
         }
+    }
+}
+
+pub fn local_broker(broker: &Broker) -> LocalBroker<'_> {
+    LocalBroker {
+        context: broker.context(),
+        kafka_addresses: broker.kafka_addresses(),
     }
 }
