@@ -79,15 +79,27 @@ fn paths(module: &str, source: &Source, modules: &Modules) -> Paths {
         .filter(|other| *other != module && parent(other) == module);
     let below = format!("{module}::");
     let children = children.map(|child| (&child[below.len()..], child.as_str()));
-    let mut found = Paths::default();
-    for (word, start) in [
+    let mut starts = vec![
         ("crate", "crate"),
         ("self", module),
         ("super", parent(module)),
-    ]
-    .into_iter()
-    .chain(children)
-    {
+    ];
+    starts.extend(children);
+    let mut found = paths_from(&starts, &below, source);
+
+    // An imported module starts paths too, and those may lead to the files below it.
+    let imported = found.used.iter().filter_map(|it| modules.get_key_value(it));
+    let imported = imported.filter_map(|(it, _)| Some((it.rsplit_once("::")?.1, it.as_str())));
+    let through_imports = paths_from(&Vec::from_iter(imported), &below, source);
+    found.used.extend(through_imports.used);
+    found
+}
+
+/// Returns the paths that begin with one of the words in `starts`, each of which names a module.
+/// `below` is the prefix of the file's own children.
+fn paths_from(starts: &[(&str, &str)], below: &str, source: &Source) -> Paths {
+    let mut found = Paths::default();
+    for (word, start) in starts {
         for position in words(&source.shipped, &format!("{word}::")) {
             let (before, path) = source.shipped.split_at(position);
             if before.ends_with("::") || before.ends_with("(in ") {
@@ -98,7 +110,7 @@ fn paths(module: &str, source: &Source, modules: &Modules) -> Paths {
             let mut paths = Vec::new();
             expand(&path[word.len() + 2..], start, &mut paths);
             for path in paths {
-                match passes_on && path.starts_with(&below) {
+                match passes_on && path.starts_with(below) {
                     true => found.exported.push(path),
                     false => found.used.push(path),
                 }
@@ -221,4 +233,16 @@ fn circular_module_dependencies_are_reported() {
         .is_empty(),
         "tests may"
     );
+}
+
+#[test]
+fn a_cycle_through_an_imported_module_is_reported() {
+    let sources = [
+        ("log/lib.rs", ""),
+        ("log/read.rs", "use crate::disk; fn f() { disk::open() }"),
+        ("log/disk.rs", "pub use file::open;"),
+        ("log/disk/file.rs", "use crate::read::LIMIT;"),
+    ];
+    let sources = sources.map(|(path, text)| Source::new(path, text));
+    assert_eq!(cycles(&sources, &["log"]).len(), 1);
 }

@@ -15,13 +15,11 @@ use ottla_server::Context;
 
 use crate::error::{ApiError, ApiResult, FORBIDDEN, UNAUTHORIZED, UNAVAILABLE};
 use crate::pool::Pool;
-use crate::request::Request;
+use crate::request::{BUDGET_BYTES, Request};
 use crate::routes;
 
 /// The maximum size of a request body, after decompression.
 const BODY_BYTES_MAX: usize = 16 << 20;
-/// The memory for all request bodies and responses that are in use.
-pub(crate) const BUDGET_BYTES: usize = 256 << 20;
 
 pub(crate) struct Dispatcher {
     context: Arc<Context>,

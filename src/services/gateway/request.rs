@@ -23,6 +23,8 @@ use tokio::sync::watch;
 use crate::error::{ApiError, ApiResult};
 use crate::pool::{Lease, Pool, Pooled};
 
+/// The memory for all request bodies and responses that are in use.
+pub(crate) const BUDGET_BYTES: usize = 256 << 20;
 /// The maximum value of the `wait_ms` parameter.
 const WAIT_MS_MAX: i64 = 60_000;
 /// The maximum length of a group id.

@@ -13,12 +13,11 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::receipt::{Receipt, new_holder};
-use crate::dispatcher::BUDGET_BYTES;
 use crate::error::{ApiError, ApiResult, KAFKA_ERROR};
 use crate::pool::{Lease, Pooled};
 use crate::reader::{detach, size_bytes};
 use crate::render::{self, Decoder, Decoding};
-use crate::request::{BodyMemory, Request, check_group, check_topic, json_response};
+use crate::request::{BUDGET_BYTES, BodyMemory, Request, check_group, check_topic, json_response};
 use crate::topics;
 
 const LIMIT_MAX: i64 = 500;
