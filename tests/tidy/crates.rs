@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use super::{FOLDERS, PURE, names_in};
+use super::manifest::keys;
+use super::{FOLDERS, PURE, names_in, optional};
 
 /// The dependencies of each crate, without dev-dependencies, by the name of its directory.
 pub type Crates = BTreeMap<String, BTreeSet<String>>;
 
 const PAGE: &str = "docs/internals/architecture.md";
-/// Optional dependencies of the root package, which `cargo test` must not build.
-const SLOW_TO_COMPILE: [&str; 3] = ["criterion", "kafka-protocol", "rdkafka"];
 
 /// Returns the folder of each crate.
 fn folders(root: &Path) -> BTreeMap<String, &'static str> {
@@ -33,46 +32,25 @@ pub fn read(root: &Path) -> Crates {
     folders(root).into_iter().map(manifest).collect()
 }
 
-/// Returns the first part of each key in a section of a manifest.
-fn keys(manifest: &str, section: &str) -> BTreeSet<String> {
-    let lines = manifest
-        .lines()
-        .skip_while(|line| *line != section)
-        .skip(1)
-        .take_while(|line| !line.starts_with('['));
-    let names = lines.filter_map(|line| line.split(['.', ' ']).next());
-    names
-        .filter(|name| name.starts_with(char::is_alphabetic))
-        .map(str::to_owned)
-        .collect()
-}
-
 pub fn violations(root: &Path, crates: &Crates) -> Vec<String> {
     let mut found = forbidden_dependencies(crates);
     let workspace =
         fs::read_to_string(root.join("Cargo.toml")).expect("the workspace has a manifest");
     let folders = folders(root);
-    for (name, folder) in folders.iter().filter(|it| it.0 != "test-deps") {
-        if !workspace.contains(&format!("    \"src/{folder}/{name}\",")) {
-            found.push(format!(
-                "Cargo.toml: add src/{folder}/{name} to default-members"
-            ));
-        }
-    }
+    let crate_paths = folders
+        .iter()
+        .map(|(name, folder)| format!("src/{folder}/{name}"));
+    let manifest = |path: String| {
+        let text = fs::read_to_string(root.join(&path).join("Cargo.toml"));
+        (path, text.expect("a package has a manifest"))
+    };
+    let paths = crate_paths.chain([".".to_owned(), "tests/simulation".to_owned()]);
+    found.extend(optional::violations(&paths.map(manifest).collect()));
     let page = fs::read_to_string(root.join(PAGE)).expect("the page is readable");
     let unlisted = crates
         .keys()
         .filter(|it| !page.contains(&format!("| `{it}` |")));
     found.extend(unlisted.map(|it| format!("{PAGE}: add a row for the crate {it}")));
-    for library in keys(&workspace, "[workspace.dependencies]") {
-        if !library.starts_with("ottla-")
-            && !library.starts_with("tikv-")
-            && !SLOW_TO_COMPILE.contains(&library.as_str())
-            && !crates["test-deps"].contains(&library)
-        {
-            found.push(format!("src/tools/test-deps/Cargo.toml: add {library}"));
-        }
-    }
     found.extend(inherited_overrides(&workspace));
     found.extend(upward_dependencies(crates, &folders));
     found

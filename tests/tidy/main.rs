@@ -8,6 +8,8 @@ mod crates;
 mod cycles;
 mod exports;
 mod logged;
+mod manifest;
+mod optional;
 mod stages;
 mod used;
 
