@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_cli_common::connect::Failure;
-use ottla_client::RETRY_PAUSE;
+use ottla_client::Retry;
 use ottla_net::BoxFuture;
-use tokio::time::{Instant, sleep};
 
 use crate::registry::{Registry, RegistryError};
 
@@ -40,19 +39,17 @@ impl<R: Registry> Registry for Retrying<R> {
         body: Bytes,
     ) -> BoxFuture<'a, Result<(u16, Bytes), RegistryError>> {
         Box::pin(async move {
-            let mut until = None;
+            let is_retriable = |outcome: &Result<(u16, Bytes), RegistryError>| match outcome {
+                Ok((200, _)) => false,
+                Ok((status, _)) => RegistryError::new((*status).into(), "").is_retriable(),
+                Err(error) => error.is_retriable(),
+            };
+            let mut retry = Retry::from_first_failure(self.timeout, is_retriable);
             loop {
                 let outcome = self.inner.send(method, target, body.clone()).await;
-                let is_retriable = match &outcome {
-                    Ok((200, _)) => false,
-                    Ok((status, _)) => RegistryError::new((*status).into(), "").is_retriable(),
-                    Err(error) => error.is_retriable(),
-                };
-                let now = Instant::now();
-                if !is_retriable || now >= *until.get_or_insert(now + self.timeout) {
-                    return outcome;
+                if let Err(last) = retry.pause(outcome).await {
+                    return last;
                 }
-                sleep(RETRY_PAUSE).await;
             }
         })
     }

@@ -1,13 +1,12 @@
 //! Lists and describes the transactional ids of all transaction coordinators.
 
 use ottla_cli_common::host::units::now_ms;
-use ottla_client::{Client, ClientError, RETRY_PAUSE};
+use ottla_client::{Client, ClientError, Retry};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_transactions::TransactionState;
 use ottla_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 use ottla_state::metadata::names::TRANSACTIONS_TOPIC;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
 
 /// The maximum number of ids in one DescribeTransactions request.
 const DESCRIBE_CHUNK_SIZE: usize = 200;
@@ -76,15 +75,9 @@ pub async fn with_retries<T>(
     client: &mut Client,
     attempt: impl AsyncFn(&mut Client) -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
-    let until = Instant::now() + client.timeout();
-    loop {
-        match attempt(client).await {
-            Err(error) if error.is_retriable() && Instant::now() < until => {
-                sleep(RETRY_PAUSE).await
-            }
-            done => return done,
-        }
-    }
+    Retry::new(client.timeout(), ClientError::is_retriable)
+        .run(async || attempt(client).await)
+        .await
 }
 
 /// Converts an error code into a `Result`.

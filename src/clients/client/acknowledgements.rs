@@ -13,10 +13,11 @@ use ottla_protocol::messages::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Client, RETRY_PAUSE};
+use crate::cluster::Client;
 use crate::connection::Connection;
 use crate::error::ClientError;
 use crate::leaders::group_by_leader;
+use crate::retry::RETRY_PAUSE;
 
 /// The maximum number of requests on one connection. Further connections carry the rest, so that
 /// the leader can commit them together.

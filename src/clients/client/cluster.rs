@@ -11,15 +11,12 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
 use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use ottla_protocol::wire::Request;
-use tokio::time::{Instant, sleep};
 
 use crate::connection::{Connection, Endpoint, LocalRoute, Route};
 use crate::credentials::Credentials;
 use crate::error::ClientError;
+use crate::retry::Retry;
 use crate::transport::RemoteCluster;
-
-/// The delay before a request is retried.
-pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// A Kafka client that discovers a cluster through its bootstrap brokers.
 #[derive(Debug)]
@@ -346,18 +343,15 @@ impl Client {
         create: bool,
     ) -> BoxFuture<'a, Result<MetadataResponseTopic, ClientError>> {
         Box::pin(async move {
-            let until = Instant::now() + self.timeout;
+            let mut retry = Retry::new(self.timeout, |error: &ClientError| {
+                let is_unknown = error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+                error.is_retriable() && (create || !is_unknown)
+            });
             loop {
-                let error = match self.try_topic(name, create).await {
+                match self.try_topic(name, create).await {
                     Ok(topic) => return Ok(topic),
-                    Err(error) => error,
-                };
-                let unknown =
-                    error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) && !create;
-                if unknown || !error.is_retriable() || Instant::now() >= until {
-                    return Err(error);
+                    Err(error) => retry.pause(error).await?,
                 }
-                sleep(RETRY_PAUSE).await;
             }
         })
     }

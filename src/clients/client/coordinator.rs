@@ -8,8 +8,9 @@ use ottla_protocol::messages::FindCoordinatorRequest;
 use ottla_protocol::wire::Request;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Client, RETRY_PAUSE};
+use crate::cluster::Client;
 use crate::error::ClientError;
+use crate::retry::RETRY_PAUSE;
 
 /// The first version of FindCoordinator that supports multiple keys (KIP-699).
 const BATCHED_FROM: i16 = 4;

@@ -21,6 +21,7 @@ mod pipeline;
 mod pool;
 pub mod reader;
 mod report;
+mod retry;
 mod sasl;
 pub mod sender;
 mod share_consumer;
@@ -31,7 +32,7 @@ mod transport;
 
 pub use acknowledgements::AcknowledgeResult;
 pub use batches::{Batches, BatchesError};
-pub use cluster::{Client, RETRY_PAUSE, address};
+pub use cluster::{Client, address};
 pub use configs::{SOURCE_TOPIC, TOPIC_RESOURCE};
 pub use connection::{
     CLIENT_ID, Connection, Endpoint, LocalRoute, ReadFrameError, Versions, newest, read_frame,
@@ -40,6 +41,7 @@ pub use connection::{
 pub use credentials::{Credentials, Login, read_secret, secret};
 pub use error::ClientError;
 pub use leaders::{ListedOffset, OffsetSpec, fetch_request, group_by_leader};
+pub use retry::{RETRY_PAUSE, Retry};
 pub use share_consumer::{Acknowledge, AcquiredRecord, ShareConsumer};
 pub use shared::SharedClient;
 pub use stream::Stream;

@@ -21,9 +21,10 @@ use session::{ShareSession, Subscription};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use crate::cluster::{Client, RETRY_PAUSE};
+use crate::cluster::Client;
 use crate::connection::Connection;
 use crate::error::ClientError;
+use crate::retry::RETRY_PAUSE;
 
 /// How long one broker may hold up the consumer's work with the others.
 const SKIP_AFTER: Duration = Duration::from_secs(2);

@@ -17,9 +17,10 @@ use ottla_protocol::value::Text;
 use ottla_protocol::wire::Request;
 use tokio::time::{Duration, Instant, sleep};
 
-use crate::cluster::{Client, RETRY_PAUSE};
+use crate::cluster::Client;
 use crate::coordinator::KeyType;
 use crate::error::ClientError;
+use crate::retry::RETRY_PAUSE;
 
 /// The maximum API versions for a transactions V1 producer. A broker treats later versions as V2
 /// requests or as inter-broker requests.

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use axum::response::Response;
-use ottla_client::{Client, ClientError, OffsetSpec, RETRY_PAUSE};
+use ottla_client::{Client, ClientError, OffsetSpec, Retry};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
 
 use crate::error::{ApiError, ApiResult, TOPIC_NOT_FOUND};
 use crate::request::{Request, check_topic, reply};
@@ -36,7 +35,7 @@ pub(crate) async fn offsets(
     partitions: &[i32],
     what: OffsetSpec,
 ) -> ApiResult<BTreeMap<i32, i64>> {
-    let deadline = Instant::now() + client.timeout();
+    let mut retry = Retry::new(client.timeout(), ClientError::is_transient);
     loop {
         let topic = metadata(client, name).await?;
         match client.list_offsets(&topic, partitions, what).await {
@@ -46,10 +45,7 @@ pub(crate) async fn offsets(
                     .map(|(partition, it)| (partition, it.offset))
                     .collect());
             }
-            Err(error) if error.is_transient() && Instant::now() < deadline => {
-                sleep(RETRY_PAUSE).await
-            }
-            Err(error) => return Err(error.into()),
+            Err(error) => retry.pause(error).await?,
         }
     }
 }

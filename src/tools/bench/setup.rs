@@ -12,7 +12,7 @@ use ottla_admin_client::impact;
 use ottla_admin_client::topics::delete_topics;
 use ottla_cli_common::connect::{Connect, Failure, config};
 use ottla_cli_common::value;
-use ottla_client::{Client, ClientError, Endpoint, OffsetSpec, RETRY_PAUSE};
+use ottla_client::{Client, ClientError, Endpoint, OffsetSpec, RETRY_PAUSE, Retry};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
@@ -182,18 +182,14 @@ async fn wait_until_leaders_ready(
         .iter()
         .map(|partition| partition.partition_index)
         .collect();
-    let until = Instant::now() + client.timeout();
-    loop {
-        match client
-            .list_offsets(topic, &partitions, OffsetSpec::End)
-            .await
-        {
-            Err(error) if error.is_retriable() && Instant::now() < until => {
-                sleep(RETRY_PAUSE).await
-            }
-            known => return known.map(drop),
-        }
-    }
+    Retry::new(client.timeout(), ClientError::is_retriable)
+        .run(async || {
+            client
+                .list_offsets(topic, &partitions, OffsetSpec::End)
+                .await
+        })
+        .await
+        .map(drop)
 }
 
 fn refused(verb: &str, topic: &str, code: ErrorCode, message: Option<&str>) -> ClientError {

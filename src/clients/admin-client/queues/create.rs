@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::host::units::now_ms;
 use ottla_cli_common::position::Position;
-use ottla_client::{Client, ClientError, RETRY_PAUSE};
+use ottla_client::{Client, ClientError, Retry};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::ShareGroupHeartbeatRequest;
 use ottla_protocol::messages::incremental_alter_configs::AlterableConfig;
@@ -19,7 +19,6 @@ use ottla_state::group_config::{
 use ottla_state::metadata::ClusterVersion;
 use ottla_state::metadata::names::check_name;
 use ottla_state::topic_config::{RETENTION_QUEUES, Values, WAIT_FOR_QUEUES};
-use tokio::time::{Instant, sleep};
 
 use super::{
     BACKOFF, DEFAULT_BACKOFF_MS, OFFSET_RESET, alter_group_configs, check_queue_name, dead_letters,
@@ -320,7 +319,13 @@ async fn set_start_offsets(
         OffsetReset::ByDuration(ms) => Position::Time(now_ms().saturating_sub(ms).max(0)),
     };
     let topics = std::slice::from_ref(&new.topic);
-    let deadline = Instant::now() + client.timeout();
+    let mut retry = Retry::new(client.timeout(), |error: &ClientError| {
+        // A broker does not know the new topic yet.
+        matches!(
+            error.code(),
+            Some(ErrorCode::NON_EMPTY_GROUP | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+        )
+    });
     loop {
         let reset = async {
             let start = Target::To(position);
@@ -331,16 +336,10 @@ async fn set_start_offsets(
             Err(Failure::Client(error)) => error,
             outcome => return outcome,
         };
-        match error.code() {
-            Some(ErrorCode::NON_EMPTY_GROUP) if subscribe(client, new).await? => return Ok(()),
-            // A broker does not know the new topic yet.
-            Some(ErrorCode::NON_EMPTY_GROUP | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
-                if Instant::now() < deadline =>
-            {
-                sleep(RETRY_PAUSE).await;
-            }
-            _ => return Err(error.into()),
+        if error.code() == Some(ErrorCode::NON_EMPTY_GROUP) && subscribe(client, new).await? {
+            return Ok(());
         }
+        retry.pause(error).await?;
     }
 }
 

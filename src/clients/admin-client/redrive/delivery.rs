@@ -15,7 +15,7 @@ use ottla_protocol::record::{BatchBuilder, Producer, Record};
 use super::Run;
 use super::plan::{letter_offset, size_bytes};
 use super::progress::{Intent, Progress, WINDOW_OFFSETS};
-use super::requests::{Retry, Topic, new_producer_id};
+use super::requests::{Topic, new_producer_id, new_retry};
 use crate::group_offsets::Partition;
 
 /// Brokers are assumed to remember an idle producer for this long. Their default is one day.
@@ -140,7 +140,7 @@ impl Run<'_> {
         mut copies: Vec<Record>,
         mut is_in_doubt: bool,
     ) -> Result<(), Failure> {
-        let retry = Retry::new(self.client);
+        let mut retry = new_retry(self.client);
         loop {
             let batch = build_batch(intent, &mut copies);
             let letters = copies.iter().map(|it| it.offset).collect();
@@ -179,7 +179,7 @@ impl Run<'_> {
                 }
                 _ => {
                     is_in_doubt = true;
-                    topic.prepare_retry(self.client, &retry, error).await?;
+                    topic.prepare_retry(self.client, &mut retry, error).await?;
                 }
             }
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::host::units::now_ms;
 use ottla_cli_common::value::shell_quote;
-use ottla_client::{Client, ClientError};
+use ottla_client::{Client, ClientError, Retry};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::consumer_protocol::{CONSUMER, Subscription};
 use ottla_protocol::error_code::ErrorCode;
@@ -24,7 +24,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::value::Text;
 
 use super::progress::Progress;
-use super::requests::Retry;
+use super::requests::new_retry;
 use crate::group_offsets::{Partition, commits};
 
 pub(super) const GROUP_PREFIX: &str = "ottla-redrive-";
@@ -64,12 +64,12 @@ impl Lock {
             topic: topic.to_owned(),
             ..Self::default()
         };
-        let retry = Retry::new(client);
-        lock.join(client, &retry).await?;
+        let mut retry = new_retry(client);
+        lock.join(client, &mut retry).await?;
         Ok(lock)
     }
 
-    async fn join(&mut self, client: &mut Client, retry: &Retry) -> Result<(), Failure> {
+    async fn join(&mut self, client: &mut Client, retry: &mut Retry) -> Result<(), Failure> {
         while let Err(error) = self.try_join(client).await {
             retry.pause(error).await.map_err(explain)?;
         }
@@ -125,13 +125,9 @@ impl Lock {
         &self,
         client: &mut Client,
     ) -> Result<BTreeMap<Partition, (i64, String)>, ClientError> {
-        let retry = Retry::new(client);
-        loop {
-            match commits(client, &self.group).await {
-                Ok(commits) => return Ok(commits),
-                Err(error) => retry.pause(error).await?,
-            }
-        }
+        new_retry(client)
+            .run(async || commits(client, &self.group).await)
+            .await
     }
 
     /// Commits the progress permanently, which also proves that this run still holds the lock.
@@ -140,7 +136,7 @@ impl Lock {
         client: &mut Client,
         progress: &Progress,
     ) -> Result<(), Failure> {
-        let retry = Retry::new(client);
+        let mut retry = new_retry(client);
         loop {
             let started_ms = now_ms();
             match self.try_commit(client, progress).await {
@@ -150,7 +146,7 @@ impl Lock {
                 Err(error) => retry.pause(error).await.map_err(explain)?,
             }
             // A new generation keeps the failed commit from arriving late and undoing a newer one.
-            self.join(client, &retry).await?;
+            self.join(client, &mut retry).await?;
         }
     }
 

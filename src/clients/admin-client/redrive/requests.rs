@@ -5,35 +5,20 @@ use std::ops::Range;
 use bytes::Bytes;
 use ottla_cli_common::connect::Failure;
 use ottla_client::reader::{FetchOptions, PartitionReader, fetch};
-use ottla_client::{Client, ClientError, OffsetSpec, RETRY_PAUSE};
+use ottla_client::{Client, ClientError, OffsetSpec, Retry};
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use ottla_protocol::record::Record;
-use tokio::time::{Duration, Instant, sleep};
+use tokio::time::Duration;
 
 const FETCH_BYTES: i32 = 512 << 10;
 
 /// Allows retries for twice the client's timeout, so that a request that times out is retried.
-pub(super) struct Retry(Instant);
-
-impl Retry {
-    pub(super) fn new(client: &Client) -> Self {
-        Self(Instant::now() + 2 * client.timeout())
-    }
-
-    /// Waits before the next attempt, or returns the error if there is none.
-    pub(super) async fn pause(&self, error: ClientError) -> Result<(), ClientError> {
-        // Metadata omits a broker that has just gone offline.
-        let is_transient = error.is_retriable() || matches!(error, ClientError::Missing { .. });
-        if !is_transient || Instant::now() >= self.0 {
-            return Err(error);
-        }
-        sleep(RETRY_PAUSE).await;
-        Ok(())
-    }
+pub(super) fn new_retry(client: &Client) -> Retry {
+    Retry::new(2 * client.timeout(), ClientError::is_transient)
 }
 
 pub(super) async fn new_producer_id(client: &mut Client) -> Result<i64, ClientError> {
@@ -43,7 +28,7 @@ pub(super) async fn new_producer_id(client: &mut Client) -> Result<i64, ClientEr
         transaction_timeout_ms: i32::MAX,
         transactional_id: None,
     };
-    let retry = Retry::new(client);
+    let mut retry = new_retry(client);
     loop {
         let result = client.call_any(&request).await.and_then(|it| {
             let what = "requesting a producer ID, which needs Write on a topic";
@@ -104,7 +89,7 @@ impl Topic {
     pub(super) async fn prepare_retry(
         &mut self,
         client: &mut Client,
-        retry: &Retry,
+        retry: &mut Retry,
         error: ClientError,
     ) -> Result<(), Failure> {
         retry.pause(error).await?;
@@ -127,7 +112,7 @@ impl Topic {
         index: i32,
         spec: OffsetSpec,
     ) -> Result<i64, Failure> {
-        let retry = Retry::new(client);
+        let mut retry = new_retry(client);
         loop {
             let result = match self.leader(index) {
                 Ok(_) => client.list_offsets(&self.metadata, &[index], spec).await,
@@ -135,7 +120,7 @@ impl Topic {
             };
             match result {
                 Ok(offsets) => return Ok(offsets[&index].offset),
-                Err(error) => self.prepare_retry(client, &retry, error).await?,
+                Err(error) => self.prepare_retry(client, &mut retry, error).await?,
             }
         }
     }
@@ -167,11 +152,11 @@ impl Topic {
         reads_committed: bool,
         is_selected: impl Fn(&BatchHeader) -> bool,
     ) -> Result<Fetched, Failure> {
-        let retry = Retry::new(client);
+        let mut retry = new_retry(client);
         let mut batches = loop {
             match self.fetch(client, index, offset, reads_committed).await {
                 Ok(batches) => break batches,
-                Err(error) => self.prepare_retry(client, &retry, error).await?,
+                Err(error) => self.prepare_retry(client, &mut retry, error).await?,
             }
         };
 

@@ -7,8 +7,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::session::{FetchPlan, FetchedRecords, ShareSession};
 use super::{AcquiredRecord, SKIP_AFTER, ShareConsumer};
-use crate::cluster::RETRY_PAUSE;
 use crate::error::ClientError;
+use crate::retry::RETRY_PAUSE;
 
 /// How long a fetch waits once all brokers have had no records.
 const IDLE_WAIT: Duration = Duration::from_millis(200);

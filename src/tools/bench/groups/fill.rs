@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_text};
 use ottla_cli_common::value;
-use ottla_client::{Connection, RETRY_PAUSE};
+use ottla_client::{Connection, Retry};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::offset_fetch::OffsetFetchRequestGroup;
 use ottla_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse};
@@ -140,17 +140,17 @@ async fn fill(
 
     // Retry the commits whose coordinator was not ready yet.
     for (number, member) in again {
-        let until = Instant::now() + settings.patience;
+        let mut retry = Retry::new(settings.patience, |code: &ErrorCode| is_retriable(*code));
         loop {
             let response = connection
                 .call(&commit(&member, number, settings), settings.patience)
                 .await?;
             match commit_error(&response) {
                 ErrorCode::NONE => break,
-                code if is_retriable(code) && Instant::now() < until => {
-                    tokio::time::sleep(RETRY_PAUSE).await
-                }
-                code => return Err(member.refused("OffsetCommit", code).into()),
+                code => retry
+                    .pause(code)
+                    .await
+                    .map_err(|code| member.refused("OffsetCommit", code))?,
             }
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_base::ids::TopicId;
-use ottla_client::{ClientError, Connection, RETRY_PAUSE};
+use ottla_client::{ClientError, Connection, Retry};
 use ottla_protocol::consumer_protocol::{Assignment, CONSUMER, Subscription, TopicPartitions};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::join_group::JoinGroupRequestProtocol;
@@ -20,7 +20,6 @@ use ottla_protocol::messages::{
     OffsetCommitResponse, SyncGroupRequest,
 };
 use ottla_protocol::value::Text;
-use tokio::time::{Instant, sleep};
 
 const RANGE: &str = "range";
 
@@ -66,12 +65,14 @@ impl Member {
         connection: &mut Connection,
         patience: Duration,
     ) -> Result<(), MemberError> {
-        let until = Instant::now() + patience;
+        let mut retry = Retry::new(patience, |code: &ErrorCode| is_retriable(*code));
         loop {
             match self.try_join_and_sync(connection, patience).await? {
                 ErrorCode::NONE => return Ok(()),
-                code if is_retriable(code) && Instant::now() < until => sleep(RETRY_PAUSE).await,
-                code => return Err(self.refused("JoinGroup", code)),
+                code => retry
+                    .pause(code)
+                    .await
+                    .map_err(|code| self.refused("JoinGroup", code))?,
             }
         }
     }

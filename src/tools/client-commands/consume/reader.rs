@@ -11,7 +11,7 @@ use ottla_cli_common::output::stream::ignore_closed;
 use ottla_cli_common::position::Position;
 use ottla_cli_common::value::shown;
 use ottla_client::reader::{FetchError, FetchOptions, FetchedBatch, PartitionReader, fetch};
-use ottla_client::{Client, ClientError, OffsetSpec, RETRY_PAUSE};
+use ottla_client::{Client, ClientError, OffsetSpec, RETRY_PAUSE, Retry};
 use tokio::time::{Duration, Instant, sleep};
 
 use super::args::Args;
@@ -276,7 +276,7 @@ impl<'a> Reader<'a> {
             return Ok(());
         };
         self.out.stop();
-        let deadline = Instant::now() + self.client.timeout();
+        let mut retry = Retry::new(self.client.timeout(), ClientError::is_retriable);
         loop {
             let had_assignment = member.has_assignment();
             let printed = self.topics.named(self.out.printed());
@@ -294,11 +294,7 @@ impl<'a> Reader<'a> {
                 Err(failure) => Err(failure),
             };
             match outcome {
-                Err(Failure::Client(error))
-                    if error.is_retriable() && Instant::now() < deadline =>
-                {
-                    sleep(RETRY_PAUSE).await
-                }
+                Err(Failure::Client(error)) => retry.pause(error).await?,
                 outcome => return outcome,
             }
         }

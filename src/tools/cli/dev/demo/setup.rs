@@ -7,7 +7,7 @@ use ottla_admin_client::queues::{alter_group_configs, group_configs};
 use ottla_admin_client::registry::{self, RegisteredSchema, RegistryError};
 use ottla_admin_client::serdes::{Encoder, SchemaCache, SchemaChoice};
 use ottla_cli_common::connect::Failure;
-use ottla_client::{Client, ClientError, RETRY_PAUSE};
+use ottla_client::{Client, ClientError, Retry};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
@@ -15,7 +15,6 @@ use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConf
 use ottla_protocol::messages::describe_client_quotas::EntityData;
 use ottla_protocol::messages::incremental_alter_configs::AlterableConfig;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
 
 use super::catalog::{self, Configs};
 use super::target::DemoTarget;
@@ -25,13 +24,11 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prepares the cluster for the demo, and returns the encoder for payments.
 pub async fn set_up(target: &DemoTarget) -> Result<Encoder, RegistryError> {
-    let deadline = Instant::now() + SETUP_TIMEOUT;
+    let mut retry = Retry::new(SETUP_TIMEOUT, RegistryError::is_retriable);
     loop {
         match try_set_up(target).await {
-            Err(error) if error.is_retriable() && Instant::now() < deadline => {
-                sleep(RETRY_PAUSE).await;
-            }
-            outcome => return outcome,
+            Ok(encoder) => return Ok(encoder),
+            Err(error) => retry.pause(error).await?,
         }
     }
 }
