@@ -1,9 +1,10 @@
 //! A Kafka client that works with any broker that speaks the Kafka protocol.
 //!
-//! - [`SharedClient`] serves many callers at once, over pooled and pipelined connections.
 //! - [`Client`] serves one caller, which can control its connections. It retries only topic and
 //!   coordinator lookups and requests to coordinators, and reopens a lost connection for the next
 //!   request.
+//! - [`SharedClient`] serves many callers at once, over pooled and pipelined connections. Ottla
+//!   itself does not use it. It is kept for compatibility.
 
 pub mod aborted;
 mod acknowledgements;
