@@ -27,6 +27,7 @@ mod sasl;
 pub mod sender;
 mod share_consumer;
 mod shared;
+pub mod static_member;
 mod stream;
 mod transaction;
 mod transport;

@@ -4,23 +4,19 @@
 //! previous run at once, whether it is dead, paused or running, and refuses its commits.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::host::units::now_ms;
 use ottla_cli_common::value::shell_quote;
-use ottla_client::{Client, ClientError, Retry};
+use ottla_client::{Client, ClientError, Retry, static_member};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::consumer_protocol::{CONSUMER, Subscription};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::join_group::JoinGroupRequestProtocol;
-use ottla_protocol::messages::leave_group::MemberIdentity;
 use ottla_protocol::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_protocol::messages::{
-    JoinGroupRequest, LeaveGroupRequest, OffsetCommitRequest, SyncGroupRequest,
-};
+use ottla_protocol::messages::{JoinGroupRequest, OffsetCommitRequest};
 use ottla_protocol::value::Text;
 
 use super::progress::Progress;
@@ -32,7 +28,7 @@ const INSTANCE_ID: &str = "ottla-redrive";
 /// Each commit renews the session. The later values are for coordinators that refuse the first.
 const SESSION_TIMEOUTS_MS: [i32; 5] = [45_000, 30_000, 10_000, 120_000, 1_800_000];
 /// How long a join may take, including the initial rebalance delay of an empty group.
-const REBALANCE_TIMEOUT_MS: u16 = 30_000;
+const REBALANCE_TIMEOUT_MS: i32 = 30_000;
 /// The last version of OffsetCommit that has a retention time.
 const RETENTION_UNTIL: i16 = 4;
 const CENTURY_MS: i64 = 100 * 365 * 24 * 3_600_000;
@@ -82,11 +78,11 @@ impl Lock {
             ..Default::default()
         };
         self.coordinator = client.coordinator(&self.group).await?;
-        let mut request = JoinGroupRequest {
+        let request = JoinGroupRequest {
             group_id: self.group.as_str().into(),
             member_id: self.member_id.clone(),
             group_instance_id: Some(INSTANCE_ID.into()),
-            rebalance_timeout_ms: REBALANCE_TIMEOUT_MS.into(),
+            rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
             // Kafka's tools describe and reset only groups of this type.
             protocol_type: CONSUMER.into(),
             protocols: vec![JoinGroupRequestProtocol {
@@ -95,29 +91,16 @@ impl Lock {
             }],
             ..Default::default()
         };
-        let timeout = client.timeout() + Duration::from_millis(REBALANCE_TIMEOUT_MS.into());
-        let connection = client.broker(self.coordinator).await?;
-        let mut joined = Default::default();
-        for session_timeout_ms in SESSION_TIMEOUTS_MS {
-            request.session_timeout_ms = session_timeout_ms;
-            joined = connection.call(&request, timeout).await?;
-            if joined.error_code != ErrorCode::INVALID_SESSION_TIMEOUT {
-                break;
-            }
-        }
-        let what = format!("joining group {}", self.group);
-        ClientError::check(&what, joined.error_code, None)?;
-
-        let request = SyncGroupRequest {
-            group_id: request.group_id,
-            generation_id: joined.generation_id,
-            member_id: joined.member_id.clone(),
-            group_instance_id: request.group_instance_id,
-            ..Default::default()
-        };
-        let synced = client.call_broker(self.coordinator, &request).await?;
-        ClientError::check(&what, synced.error_code, None)?;
-        (self.member_id, self.generation) = (joined.member_id, joined.generation_id);
+        let step = |_: &str| format!("joining group {}", self.group);
+        let joined = static_member::join(
+            client,
+            self.coordinator,
+            request,
+            &SESSION_TIMEOUTS_MS,
+            step,
+        )
+        .await?;
+        (self.member_id, self.generation) = (joined.member_id, joined.generation);
         Ok(())
     }
 
@@ -184,17 +167,8 @@ impl Lock {
 
     /// Leaves the group, so that it can be reset or deleted.
     pub(super) async fn release(self, client: &mut Client) {
-        // The instance ID would also match a run that has taken over.
-        let request = LeaveGroupRequest {
-            group_id: self.group.into(),
-            members: vec![MemberIdentity {
-                member_id: self.member_id,
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
         // If this fails, the session expires.
-        let _ = client.call_broker(self.coordinator, &request).await;
+        let _ = static_member::leave(client, self.coordinator, &self.group, self.member_id).await;
     }
 
     pub(super) fn reset_command(&self) -> String {

@@ -5,16 +5,11 @@
 //! coordinator atomically rejects a member with a different protocol, replicates the membership,
 //! and expires it after the session timeout.
 
-use std::time::Duration;
-
 use ottla_admin_client::cluster_status::describe;
-use ottla_client::{Client, ClientError};
+use ottla_client::{Client, ClientError, static_member};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::join_group::JoinGroupRequestProtocol;
-use ottla_protocol::messages::leave_group::MemberIdentity;
-use ottla_protocol::messages::{
-    DescribeGroupsRequest, JoinGroupRequest, LeaveGroupRequest, SyncGroupRequest,
-};
+use ottla_protocol::messages::{DescribeGroupsRequest, JoinGroupRequest};
 use ottla_protocol::value::Text;
 
 const GROUP: &str = "ottla-can-stop";
@@ -22,7 +17,7 @@ const GROUP: &str = "ottla-can-stop";
 /// are fallbacks for coordinators with a lower `groups.session_timeout_max_ms`.
 const SESSION_TIMEOUTS_MS: [i32; 3] = [120_000, 30_000, 10_000];
 /// Bounds the coordinator's initial rebalance delay, and the time until SyncGroup.
-const REBALANCE_TIMEOUT: Duration = Duration::from_secs(2);
+const REBALANCE_TIMEOUT_MS: i32 = 2_000;
 
 /// The broker that holds the lock, if it is known.
 pub(super) struct LockHolder(pub(super) Option<i32>);
@@ -52,7 +47,7 @@ pub(super) async fn acquire(
         .pop()
         .unwrap_or_default();
     if group.error_code != ErrorCode::GROUP_ID_NOT_FOUND {
-        check("DescribeGroups", group.error_code)?;
+        ClientError::check(&step("DescribeGroups"), group.error_code, None)?;
     }
 
     let mut was_held = false;
@@ -99,48 +94,21 @@ async fn join(
     coordinator: i32,
     name: Text,
 ) -> Result<Option<Text>, ClientError> {
-    let mut request = JoinGroupRequest {
+    let request = JoinGroupRequest {
         group_id: GROUP.into(),
-        rebalance_timeout_ms: REBALANCE_TIMEOUT
-            .as_millis()
-            .try_into()
-            .expect("the timeout fits in an i32"),
+        rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
         group_instance_id: Some(name.clone()),
         protocol_type: GROUP.into(),
         protocols: vec![JoinGroupRequestProtocol {
-            name: name.clone(),
+            name,
             ..Default::default()
         }],
         ..Default::default()
     };
-    let (timeout, mut joined) = (client.timeout() + REBALANCE_TIMEOUT, Default::default());
-    for session_timeout_ms in SESSION_TIMEOUTS_MS {
-        request.session_timeout_ms = session_timeout_ms;
-        joined = client
-            .broker(coordinator)
-            .await?
-            .call(&request, timeout)
-            .await?;
-        if joined.error_code != ErrorCode::INVALID_SESSION_TIMEOUT {
-            break;
-        }
-    }
-    if is_lost_race(joined.error_code) {
-        return Ok(None);
-    }
-    check("JoinGroup", joined.error_code)?;
-
-    // The membership is durable once the group has its assignment.
-    let request = SyncGroupRequest {
-        group_id: GROUP.into(),
-        generation_id: joined.generation_id,
-        member_id: joined.member_id.clone(),
-        group_instance_id: Some(name),
-        ..Default::default()
-    };
-    match client.call_broker(coordinator, &request).await?.error_code {
-        code if is_lost_race(code) => Ok(None),
-        code => check("SyncGroup", code).map(|()| Some(joined.member_id)),
+    match static_member::join(client, coordinator, request, &SESSION_TIMEOUTS_MS, step).await {
+        Ok(membership) => Ok(Some(membership.member_id)),
+        Err(error) if error.code().is_some_and(is_lost_race) => Ok(None),
+        Err(error) => Err(error),
     }
 }
 
@@ -162,25 +130,13 @@ impl StopLock {
         if self.was_held {
             return Ok(());
         }
-        let members = vec![MemberIdentity {
-            member_id: self.member_id,
-            ..Default::default()
-        }];
-        let request = LeaveGroupRequest {
-            group_id: GROUP.into(),
-            members,
-            ..Default::default()
-        };
         let coordinator = client.coordinator(GROUP).await?;
-        check(
-            "LeaveGroup",
-            client.call_broker(coordinator, &request).await?.error_code,
-        )
+        static_member::leave(client, coordinator, GROUP, self.member_id).await
     }
 }
 
-fn check(api: &str, code: ErrorCode) -> Result<(), ClientError> {
-    ClientError::check(&format!("{api} of group {GROUP}"), code, None)
+fn step(api: &str) -> String {
+    format!("{api} of group {GROUP}")
 }
 
 /// Returns the start time of a broker's process, or 0 if the broker's version does not report it.
