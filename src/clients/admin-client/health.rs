@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::list::abbreviated;
 use ottla_cli_common::json::with_deprecated_keys;
 use ottla_protocol::messages::{DescribeClusterResponse, OttlaDescribeHealthResponse};
 use ottla_state::metadata::names::is_internal;
@@ -330,24 +331,13 @@ impl Health {
     /// make the cluster unhealthy.
     pub fn warning(&self, limit: usize) -> Option<String> {
         let number = self.two_replicas.len();
-        let named = self
-            .two_replicas
-            .iter()
-            .take(limit)
-            .map(String::as_str)
-            .collect::<Vec<_>>()
-            .join(", ");
-        let more = if number > limit {
-            format!(" and {} more", number - limit)
-        } else {
-            String::new()
-        };
+        let named = abbreviated(&self.two_replicas, limit);
         (number > 0).then(|| {
             format!(
                 "Two replicas: {number} of {} topics reject writes while either broker is \
                  offline; three replicas tolerate one failure. Run `ottla partition reassign TOPIC \
                  --replication-factor 3`, and set topics.round_up_replication_factor for new \
-                 topics\n{named}{more}\n",
+                 topics\n{named}\n",
                 self.topics
             )
         })

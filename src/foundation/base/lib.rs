@@ -6,6 +6,7 @@
 pub mod clock;
 pub mod flaws;
 pub mod ids;
+pub mod list;
 pub mod platform;
 pub mod printable;
 pub mod scope;

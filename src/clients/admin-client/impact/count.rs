@@ -58,10 +58,5 @@ pub fn counted(count: usize, noun: &str) -> String {
 
 /// Joins the first few names, and appends the number of the others.
 pub fn abbreviated<'a, T: AsRef<str> + 'a>(names: impl ExactSizeIterator<Item = &'a T>) -> String {
-    let omitted = names.len().saturating_sub(NAMED_MAX);
-    let named: Vec<&str> = names.take(NAMED_MAX).map(T::as_ref).collect();
-    match omitted {
-        0 => named.join(", "),
-        _ => format!("{} and {omitted} more", named.join(", ")),
-    }
+    ottla_base::list::abbreviated(names.map(T::as_ref), NAMED_MAX)
 }

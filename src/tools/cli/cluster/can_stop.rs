@@ -8,6 +8,7 @@ use ottla_admin_client::broker_probe::{avoid_degraded, report_of};
 use ottla_admin_client::cluster_status::{describe, list_reassignments, of_metadata, partitions};
 use ottla_admin_client::health::{Partition, Reassignment};
 use ottla_admin_client::topics::min_insync_replicas;
+use ottla_base::list::abbreviated;
 use ottla_cli_common::connect::{Connect, Failure, seconds};
 use ottla_cli_common::output::print_text;
 use ottla_cli_common::{notice, value};
@@ -311,10 +312,7 @@ fn evaluate_quorums(
         .iter()
         .filter(|quorum| quorum.voters.contains(&broker));
     let (small, others): (Vec<_>, Vec<_>) = affected.partition(|quorum| quorum.voters.len() < 3);
-    let list = |all: &[&Quorum]| match all.len() {
-        1 => all[0].name.clone(),
-        count => format!("{} and {} more", all[0].name, count - 1),
-    };
+    let list = |all: &[&Quorum]| abbreviated(all.iter().map(|it| &it.name), 1);
     if !small.is_empty() && !allow_offline {
         let names = list(&small);
         return Verdict::Never(format!(

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_base::list::abbreviated;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::StreamsGroupHeartbeatResponse;
 use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
@@ -53,13 +54,11 @@ pub(super) async fn create(
         ("Unauthorized to CREATE on topics", denied),
         ("Creation failed:", failures),
     ] {
-        let more = match items.len().saturating_sub(NAMED_MAX) {
-            _ if items.is_empty() => continue,
-            0 => String::new(),
-            more => format!(" and {more} more"),
-        };
-        let named = items[..items.len().min(NAMED_MAX)].join(", ");
-        status.status_detail = format!("{}; {what} {named}{more}.", status.status_detail).into();
+        if items.is_empty() {
+            continue;
+        }
+        let named = abbreviated(items, NAMED_MAX);
+        status.status_detail = format!("{}; {what} {named}.", status.status_detail).into();
     }
 }
 

@@ -244,12 +244,6 @@ fn mispartitioned(detail: String) -> Status {
     Status::new(Status::INCORRECTLY_PARTITIONED_TOPICS, detail)
 }
 
-fn list(names: impl IntoIterator<Item = impl ToString>) -> String {
-    let mut names = names.into_iter();
-    let first = names.by_ref().take(NAMED_MAX).map(|name| name.to_string());
-    let first = first.collect::<Vec<_>>().join(", ");
-    match names.count() {
-        0 => first,
-        more => format!("{first} and {more} more"),
-    }
+fn list(names: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
+    ottla_base::list::abbreviated(names, NAMED_MAX)
 }
