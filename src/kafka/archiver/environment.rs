@@ -82,7 +82,7 @@ pub struct Shared {
 impl Shared {
     /// Creates the state, with a seed for object names and tokens.
     #[must_use]
-    pub fn new(seed: u64) -> Self {
+    pub fn new(seed: u64, settings: &Settings) -> Self {
         Self {
             random: Mutex::new(StdRng::seed_from_u64(seed)),
             problems: Mutex::default(),
@@ -93,7 +93,7 @@ impl Shared {
             unreported_heads: Mutex::default(),
             heads_changed: Notify::new(),
             unrecorded_heads: Mutex::default(),
-            pacing: Pacing::new(),
+            pacing: Pacing::new(settings),
             upload_queue: Semaphore::new(QUEUED_UPLOADS),
         }
     }

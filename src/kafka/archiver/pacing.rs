@@ -1,12 +1,12 @@
 //! Fits the size, concurrency and rate of a broker's uploads to its link.
 
+use std::num::NonZero;
 use std::time::Duration;
 
 use ottla_base::sync::Mutex;
 use ottla_bucket::request_timeout;
 use ottla_net::rate_limit::RateLimit;
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::{Instant, sleep_until};
 
 use crate::settings::Settings;
 
@@ -20,19 +20,16 @@ const BURST_SECONDS: u64 = 4;
 pub(crate) struct Pacing {
     uploads: Semaphore,
     halvings: Mutex<u32>,
-    /// When the rate limit allows the next upload.
-    free_at: Mutex<Option<Instant>>,
-    /// The limit that an operator set at runtime.
+    /// The configured limit, which an operator can lower at runtime.
     pub(crate) rate: RateLimit,
 }
 
 impl Pacing {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(settings: &Settings) -> Self {
         Self {
             uploads: Semaphore::new(CONCURRENT_UPLOADS as usize),
             halvings: Mutex::default(),
-            free_at: Mutex::default(),
-            rate: RateLimit::new(0),
+            rate: RateLimit::new(settings.upload_rate.map_or(0, NonZero::get)),
         }
     }
 
@@ -54,18 +51,8 @@ impl Pacing {
     }
 
     /// Waits until the rate limit allows an upload of this size.
-    pub(crate) async fn throttle(&self, settings: &Settings, bytes: u64) {
+    pub(crate) async fn throttle(&self, bytes: u64) {
         self.rate.take(bytes.try_into().unwrap_or(usize::MAX)).await;
-        let Some(rate) = settings.upload_rate else {
-            return;
-        };
-        let start = {
-            let mut free_at = self.free_at.lock();
-            let start = free_at.map_or(Instant::now(), |it| it.max(Instant::now()));
-            *free_at = Some(start + Duration::from_micros(bytes * 1_000_000 / rate));
-            start
-        };
-        sleep_until(start).await;
     }
 
     /// Halves the size and the concurrency after a timeout, and doubles them if a full object has
@@ -83,7 +70,7 @@ impl Pacing {
 
 #[cfg(test)]
 mod tests {
-    use std::num::NonZero;
+    use tokio::time::Instant;
 
     use super::*;
 
@@ -94,7 +81,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn uploads_shrink_until_they_fit_through_a_slow_link_and_grow_again() {
-        let pacing = Pacing::new();
+        let pacing = Pacing::new(&SETTINGS);
         let upload = |bytes_per_second: u64| {
             let bytes = pacing.object_bytes(&SETTINGS);
             let (needs, timeout) = (
@@ -118,12 +105,12 @@ mod tests {
             upload_rate: NonZero::new(1 << 20),
             ..SETTINGS
         };
-        let (pacing, start) = (Pacing::new(), Instant::now());
+        let (pacing, start) = (Pacing::new(&settings), Instant::now());
         for _ in 0..6 {
-            pacing
-                .throttle(&settings, pacing.object_bytes(&settings))
-                .await;
+            pacing.throttle(pacing.object_bytes(&settings)).await;
         }
-        assert_eq!(start.elapsed().as_secs(), 5 * BURST_SECONDS);
+        // The rate limiter allows a burst of 100 ms.
+        let expected = Duration::from_secs(5 * BURST_SECONDS) - Duration::from_millis(100);
+        assert_eq!(start.elapsed(), expected);
     }
 }

@@ -197,7 +197,7 @@ impl Leader<'_> {
     ) -> Result<(), ArchiveError> {
         let (environment, bytes) = (self.environment, object.len() as u64);
         let (pacing, settings) = (&environment.shared.pacing, &environment.settings);
-        pacing.throttle(settings, bytes).await;
+        pacing.throttle(bytes).await;
         let started = Instant::now();
         let outcome = environment.bucket()?.put(generation, name, object).await;
         pacing.record(settings, bytes, started.elapsed(), outcome.is_ok());

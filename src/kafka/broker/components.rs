@@ -142,6 +142,7 @@ impl BrokerComponents {
         node.on_transfer(Arc::<Queues>::downgrade(&queues));
         tasks.spawn(Arc::clone(&queues).run());
         let bucket = store.map(|store| Bucket::new(store, &home.identity.cluster_id));
+        let settings = archive_settings(config, tuning);
         let archive = Archiver::new(Environment {
             reader: ArchiveReader::new(bucket, config.storage.cache_bytes, env.flaws),
             controller: Arc::clone(&controller),
@@ -156,8 +157,8 @@ impl BrokerComponents {
                 created: env.disk.created().unwrap_or(0),
             },
             flaws: env.flaws,
-            settings: archive_settings(config, tuning),
-            shared: Shared::new(env.seed.rotate_left(31)),
+            shared: Shared::new(env.seed.rotate_left(31), &settings),
+            settings,
         });
         let schema_bytes = usize::try_from(config.limits.schema_memory_bytes).unwrap_or(usize::MAX);
         let partitions = Partitions {
