@@ -13,25 +13,96 @@ use crate::plan::{Facts, has_compacted_since_upload};
 use crate::requests::{Operation, Outcome};
 use crate::verification::{Condition, Surplus};
 
-/// The next thing that a request needs.
+/// The next thing that a request needs. After `Start`, each operation goes through its own stages,
+/// in the order in which they are declared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Start,
+    Backup(BackupStage),
+    Verification {
+        stage: VerificationStage,
+        accepts_loss: bool,
+    },
+    LossSearch(LossSearchStage),
+    Erasure(ErasureStage),
+    Done,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum BackupStage {
     /// The transactions below this offset must end.
     Stable(Offset),
     Uploaded(Offset),
     Verify,
-    VerifyDeeply {
-        from: i64,
-        end: i64,
-    },
     Repaired,
-    Rebuilt,
     /// A head must have this revision.
+    Published(u64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum VerificationStage {
+    Verify { is_deep: bool },
+    VerifyDeeply { from: i64, end: i64 },
+    Repaired,
+    Published(u64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LossSearchStage {
+    Verify,
+    Report,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ErasureStage {
+    Rebuilt,
     Published(u64),
     /// The ledger must have carried out this many deletions.
     Deleted(u64),
-    Done,
+}
+
+/// The result of working on a stage.
+enum Step {
+    Next(Stage),
+    Wait,
+    Finish(Outcome),
+}
+
+/// The partition, as one step of a request sees it.
+struct StepContext<'a> {
+    leader: &'a Leader<'a>,
+    state: &'a ArchiveState,
+    facts: &'a Facts,
+    condition: &'a mut Condition,
+}
+
+impl StepContext<'_> {
+    fn uploads(&self) -> bool {
+        self.state.has_objects() && !self.facts.is_copy_disabled
+    }
+
+    fn is_rebuilding(&self) -> bool {
+        self.uploads() && self.state.rebuild.is_some()
+    }
+
+    fn is_repairing(&self) -> bool {
+        self.condition.is_repair_due()
+            || (self.is_rebuilding() && !self.condition.damage.all().is_empty())
+    }
+
+    fn has_head(&self, revision: u64) -> bool {
+        is_published(self.state, revision) && !self.facts.needs_head
+    }
+
+    /// Compares the manifest with the store.
+    async fn verify(&mut self) -> Result<(), ArchiveError> {
+        self.condition.require_probe();
+        self.condition.verify_all(self.leader).await?;
+        if !self.leader.environment.is_read_only() {
+            self.leader.check_not_behind().await?;
+        }
+        Ok(())
+    }
 }
 
 /// What [`PartitionRequest::advance`] has done.
@@ -73,9 +144,20 @@ impl PartitionRequest {
     /// Makes the ordinary tasks due that this request waits for.
     pub(crate) fn expedite(&self, state: &ArchiveState, facts: &mut Facts) {
         match self.stage {
-            Stage::Stable(end) | Stage::Uploaded(end) => facts.drain_to = facts.drain_to.max(end),
-            Stage::Published(revision) => facts.needs_head |= !is_published(state, revision),
-            Stage::Deleted(count) => facts.erase_to = facts.erase_to.max(count),
+            Stage::Backup(BackupStage::Stable(end) | BackupStage::Uploaded(end)) => {
+                facts.drain_to = facts.drain_to.max(end);
+            }
+            Stage::Backup(BackupStage::Published(revision))
+            | Stage::Verification {
+                stage: VerificationStage::Published(revision),
+                ..
+            }
+            | Stage::Erasure(ErasureStage::Published(revision)) => {
+                facts.needs_head |= !is_published(state, revision);
+            }
+            Stage::Erasure(ErasureStage::Deleted(count)) => {
+                facts.erase_to = facts.erase_to.max(count);
+            }
             _ => {}
         }
     }
@@ -87,146 +169,197 @@ impl PartitionRequest {
         facts: &Facts,
         condition: &mut Condition,
     ) -> Result<Advance, ArchiveError> {
-        let (environment, id) = (leader.environment, leader.replica.id());
+        let context = StepContext {
+            leader,
+            state,
+            facts,
+            condition,
+        };
+        let step = match self.stage {
+            Stage::Start => self.start(context).await?,
+            Stage::Backup(stage) => back_up(stage, context).await?,
+            Stage::Verification {
+                stage,
+                accepts_loss,
+            } => self.verify(stage, accepts_loss, context).await?,
+            Stage::LossSearch(stage) => find_lost_records(stage, context).await?,
+            Stage::Erasure(stage) => self.erase(stage, context).await?,
+            Stage::Done => self.finish(&context)?,
+        };
+        Ok(match step {
+            Step::Next(next) => {
+                if std::mem::replace(&mut self.stage, next) != next {
+                    self.failing_since = None;
+                }
+                Advance::Worked
+            }
+            Step::Wait => Advance::Waiting,
+            Step::Finish(outcome) => Advance::Finished(outcome),
+        })
+    }
+
+    async fn start(&mut self, context: StepContext<'_>) -> Result<Step, ArchiveError> {
+        let StepContext {
+            leader,
+            state,
+            facts,
+            condition,
+        } = context;
+        // A deposed leader may lack acknowledged records.
+        if leader.environment.node.serving(leader.replica.id()) != Some(leader.term) {
+            return Ok(Step::Wait);
+        }
+
+        let first = match self.operation {
+            Operation::Erase {
+                unknown,
+                is_dry_run,
+            } => {
+                let first = self.begin_erasure(leader, facts, condition, unknown, is_dry_run);
+                return Ok(Step::Next(first.await?));
+            }
+            Operation::BackUp => {
+                // Without the claim, no backup has begun.
+                if !facts.has_claim {
+                    return refused(
+                        "this cluster has not claimed its prefix: see `ottla cluster storage`",
+                    );
+                }
+                Stage::Backup(BackupStage::Stable(facts.high_watermark))
+            }
+            Operation::Verify {
+                is_deep,
+                accepts_loss,
+            } => Stage::Verification {
+                stage: VerificationStage::Verify { is_deep },
+                accepts_loss,
+            },
+            Operation::FindLostRecords => {
+                if state.kind() != ArchiveKind::Tiered {
+                    return Ok(Step::Finish(Outcome::default()));
+                }
+                Stage::LossSearch(LossSearchStage::Verify)
+            }
+        };
         let has_archive = state.kind() != ArchiveKind::None;
-        let uploads = state.has_objects() && !facts.is_copy_disabled;
-        let is_rebuilding = uploads && state.rebuild.is_some();
-        let is_repairing =
-            condition.is_repair_due() || (is_rebuilding && !condition.damage.all().is_empty());
-        let next = match (self.stage, self.operation) {
-            // A deposed leader may lack acknowledged records.
-            (Stage::Start, _) if environment.node.serving(id) != Some(leader.term) => {
-                return Ok(Advance::Waiting);
-            }
-            (
-                Stage::Start,
-                Operation::Erase {
-                    unknown,
-                    is_dry_run,
-                },
-            ) => {
-                self.begin_erasure(leader, facts, condition, unknown, is_dry_run)
-                    .await?
-            }
-            // Without the claim, no backup has begun.
-            (Stage::Start, Operation::BackUp) if !facts.has_claim => {
-                return refused(
-                    "this cluster has not claimed its prefix: see `ottla cluster storage`",
-                );
-            }
-            (Stage::Start, Operation::FindLostRecords) if state.kind() != ArchiveKind::Tiered => {
-                return Ok(Advance::Finished(Outcome::default()));
-            }
-            (Stage::Start, _) if !has_archive => Stage::Done,
-            (Stage::Start, Operation::BackUp) => Stage::Stable(facts.high_watermark),
-            (Stage::Start, Operation::Verify { .. } | Operation::FindLostRecords) => Stage::Verify,
-            (Stage::Stable(_) | Stage::Uploaded(_), _) if !uploads => Stage::Verify,
-            // A transaction is restored only with its marker.
-            (Stage::Stable(end), _) if facts.last_stable >= end => {
-                Stage::Uploaded(facts.high_watermark)
-            }
-            (Stage::Uploaded(end), _) if state.manifest.next_offset(facts.log_start) >= end => {
-                Stage::Verify
-            }
-            (Stage::Verify, operation) => {
-                condition.require_probe();
-                condition.verify_all(leader).await?;
-                if !environment.is_read_only() {
-                    leader.check_not_behind().await?;
-                }
-                match operation {
-                    Operation::Verify { is_deep: true, .. } => Stage::VerifyDeeply {
-                        from: 0,
-                        end: state.manifest.end,
-                    },
-                    _ => Stage::Repaired,
+        Ok(Step::Next(if has_archive { first } else { Stage::Done }))
+    }
+
+    async fn verify(
+        &mut self,
+        stage: VerificationStage,
+        accepts_loss: bool,
+        mut context: StepContext<'_>,
+    ) -> Result<Step, ArchiveError> {
+        let StepContext { leader, state, .. } = context;
+        let stage = match stage {
+            VerificationStage::Verify { is_deep } => {
+                context.verify().await?;
+                if is_deep {
+                    let end = state.manifest.end;
+                    VerificationStage::VerifyDeeply { from: 0, end }
+                } else {
+                    VerificationStage::Repaired
                 }
             }
-            (Stage::VerifyDeeply { from, end }, _) => {
-                match condition.verify_deeply(leader, from, end).await? {
-                    from if from < end => Stage::VerifyDeeply { from, end },
-                    _ => Stage::Repaired,
+            VerificationStage::VerifyDeeply { from, end } => {
+                let from = context.condition.verify_deeply(leader, from, end).await?;
+                if from < end {
+                    VerificationStage::VerifyDeeply { from, end }
+                } else {
+                    VerificationStage::Repaired
                 }
             }
-            (Stage::Repaired, Operation::FindLostRecords) => {
-                return Ok(Advance::Finished(lost_records(leader, condition)));
-            }
-            (
-                Stage::Repaired,
-                Operation::Verify {
-                    accepts_loss: false,
-                    ..
-                },
-            ) if environment.is_read_only() => {
-                self.outcome.problem = check_owners_head(leader, state, facts).await?;
-                Stage::Done
-            }
-            (Stage::Repaired, operation) if !is_repairing => {
-                let accepts_loss = matches!(
-                    operation,
-                    Operation::Verify {
-                        accepts_loss: true,
-                        ..
-                    }
-                );
-                let lost = condition.damage.all().first_from(0);
+            VerificationStage::Repaired => {
+                if !accepts_loss && leader.environment.is_read_only() {
+                    self.outcome.problem = check_owners_head(leader, state, context.facts).await?;
+                    return Ok(Step::Next(Stage::Done));
+                }
+                if context.is_repairing() {
+                    return Ok(Step::Wait);
+                }
+                let lost = context.condition.damage.all().first_from(0);
                 match lost.filter(|_| accepts_loss && state.kind() == ArchiveKind::Tiered) {
                     Some(lost) => {
                         let skipped = lost.start..leader.skip_lost(lost).await?;
-                        condition.damage.remove(skipped.clone());
+                        context.condition.damage.remove(skipped.clone());
                         self.skipped.insert(skipped);
-                        Stage::Repaired
+                        VerificationStage::Repaired
                     }
-                    None => Stage::Published(state.revision),
+                    None => VerificationStage::Published(state.revision),
                 }
             }
-            (Stage::Rebuilt, _) if !is_rebuilding => Stage::Published(state.revision),
-            (Stage::Published(revision), operation)
-                if is_published(state, revision) && !facts.needs_head =>
-            {
-                match (operation, &state.ledger) {
-                    (Operation::Erase { .. }, Some(ledger)) => {
-                        self.count_kept(&condition.verify_all(leader).await?);
-                        leader.retire(i64::MAX).await?;
-                        Stage::Deleted(ledger.deleted + ledger.deletions.len() as u64 + 1)
-                    }
-                    _ => {
-                        leader.report_head(state, operation == Operation::BackUp);
-                        Stage::Done
-                    }
+            VerificationStage::Published(revision) => {
+                if !context.has_head(revision) {
+                    return Ok(Step::Wait);
                 }
+                leader.report_head(state, false);
+                return Ok(Step::Next(Stage::Done));
             }
-            (Stage::Deleted(count), _)
-                if state
-                    .ledger
-                    .as_ref()
-                    .is_none_or(|it| it.deleted >= count || it.deletions.is_empty()) =>
-            {
+        };
+        Ok(Step::Next(Stage::Verification {
+            stage,
+            accepts_loss,
+        }))
+    }
+
+    async fn erase(
+        &mut self,
+        stage: ErasureStage,
+        context: StepContext<'_>,
+    ) -> Result<Step, ArchiveError> {
+        let StepContext { leader, state, .. } = context;
+        let next = match stage {
+            ErasureStage::Rebuilt => {
+                if context.is_rebuilding() {
+                    return Ok(Step::Wait);
+                }
+                Stage::Erasure(ErasureStage::Published(state.revision))
+            }
+            ErasureStage::Published(revision) => {
+                if !context.has_head(revision) {
+                    return Ok(Step::Wait);
+                }
+                let Some(ledger) = &state.ledger else {
+                    leader.report_head(state, false);
+                    return Ok(Step::Next(Stage::Done));
+                };
+                self.count_kept(&context.condition.verify_all(leader).await?);
+                leader.retire(i64::MAX).await?;
+                let count = ledger.deleted + ledger.deletions.len() as u64 + 1;
+                Stage::Erasure(ErasureStage::Deleted(count))
+            }
+            ErasureStage::Deleted(count) => {
+                let ledger = state.ledger.as_ref();
+                if ledger.is_some_and(|it| it.deleted < count && !it.deletions.is_empty()) {
+                    return Ok(Step::Wait);
+                }
                 Stage::Done
             }
-            // The backup of the metadata must say that the partition has a head.
-            (Stage::Done, _) if environment.shared.unreported_heads.lock().contains_key(&id) => {
-                return match environment.controller.leader() {
-                    Some(_) => Ok(Advance::Waiting),
-                    None => Err(Unavailable.into()),
-                };
-            }
-            (Stage::Done, operation) => {
-                let mut outcome = std::mem::take(&mut self.outcome);
-                if !matches!(operation, Operation::Erase { .. }) {
-                    outcome.problem = condition.describe(leader, state.kind()).or(outcome.problem);
-                    outcome
-                        .notes
-                        .extend((!self.skipped.is_empty()).then(|| self.skipped.to_string()));
-                }
-                return Ok(Advance::Finished(outcome));
-            }
-            _ => return Ok(Advance::Waiting),
         };
-        if std::mem::replace(&mut self.stage, next) != next {
-            self.failing_since = None;
+        Ok(Step::Next(next))
+    }
+
+    fn finish(&mut self, context: &StepContext<'_>) -> Result<Step, ArchiveError> {
+        let StepContext { leader, state, .. } = *context;
+        let (environment, id) = (leader.environment, leader.replica.id());
+        // The backup of the metadata must say that the partition has a head.
+        if environment.shared.unreported_heads.lock().contains_key(&id) {
+            return match environment.controller.leader() {
+                Some(_) => Ok(Step::Wait),
+                None => Err(Unavailable.into()),
+            };
         }
-        Ok(Advance::Worked)
+
+        let mut outcome = std::mem::take(&mut self.outcome);
+        if !matches!(self.operation, Operation::Erase { .. }) {
+            let damage = context.condition.describe(leader, state.kind());
+            outcome.problem = damage.or(outcome.problem);
+            if !self.skipped.is_empty() {
+                outcome.notes.push(self.skipped.to_string());
+            }
+        }
+        Ok(Step::Finish(outcome))
     }
 
     fn count_kept(&mut self, surplus: &Surplus) {
@@ -259,7 +392,7 @@ impl PartitionRequest {
             if state.rebuild.is_some() || has_compacted_since_upload(&state, facts) {
                 leader.commit(ArchiveCommand::Rebuild(leader.now())).await?;
             }
-            return Ok(Stage::Rebuilt);
+            return Ok(Stage::Erasure(ErasureStage::Rebuilt));
         }
 
         let surplus = condition.verify_all(leader).await?;
@@ -301,6 +434,59 @@ impl PartitionRequest {
         }
         Ok(Stage::Done)
     }
+}
+
+async fn back_up(stage: BackupStage, mut context: StepContext<'_>) -> Result<Step, ArchiveError> {
+    let StepContext { state, facts, .. } = context;
+    let next = match stage {
+        BackupStage::Stable(end) => {
+            if !context.uploads() {
+                BackupStage::Verify
+            } else if facts.last_stable >= end {
+                // A transaction is restored only with its marker.
+                BackupStage::Uploaded(facts.high_watermark)
+            } else {
+                return Ok(Step::Wait);
+            }
+        }
+        BackupStage::Uploaded(end) => {
+            if context.uploads() && state.manifest.next_offset(facts.log_start) < end {
+                return Ok(Step::Wait);
+            }
+            BackupStage::Verify
+        }
+        BackupStage::Verify => {
+            context.verify().await?;
+            BackupStage::Repaired
+        }
+        BackupStage::Repaired => {
+            if context.is_repairing() {
+                return Ok(Step::Wait);
+            }
+            BackupStage::Published(state.revision)
+        }
+        BackupStage::Published(revision) => {
+            if !context.has_head(revision) {
+                return Ok(Step::Wait);
+            }
+            context.leader.report_head(state, true);
+            return Ok(Step::Next(Stage::Done));
+        }
+    };
+    Ok(Step::Next(Stage::Backup(next)))
+}
+
+async fn find_lost_records(
+    stage: LossSearchStage,
+    mut context: StepContext<'_>,
+) -> Result<Step, ArchiveError> {
+    Ok(match stage {
+        LossSearchStage::Verify => {
+            context.verify().await?;
+            Step::Next(Stage::LossSearch(LossSearchStage::Report))
+        }
+        LossSearchStage::Report => Step::Finish(lost_records(context.leader, context.condition)),
+    })
 }
 
 /// Describes what is wrong with the newest head, in a cluster that cannot write one.
