@@ -42,6 +42,7 @@ mod leases;
 mod link_quality;
 mod messages;
 mod peer;
+mod peer_state;
 mod relay;
 mod relayed_claims;
 mod support;

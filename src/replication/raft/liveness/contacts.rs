@@ -66,22 +66,14 @@ impl Liveness {
         };
         let mut changed = Vec::new();
         for (broker, peer) in &mut self.peers {
-            let is_needed = !peer.is_gone && (needs_all || self.neighbors.contains_key(broker));
-            if std::mem::replace(&mut peer.is_needed, is_needed) == is_needed {
+            let is_needed = needs_all || self.neighbors.contains_key(broker);
+            if !peer.reachability.set_needed(is_needed, first_pace, now) {
                 continue;
             }
             changed.push(*broker);
-            if !is_needed {
-                continue;
-            }
-            self.contacts.insert(*broker);
-            self.early_peers.insert(*broker);
-            if peer.is_heard() {
-                // It may have stopped its heartbeats because this broker did not need them.
-                peer.last_sign = peer.last_sign.max(now);
-            } else {
-                (peer.heard, peer.suspected, peer.disconnected) = (None, false, None);
-                (peer.last_sign, peer.pace) = (now, first_pace);
+            if peer.reachability.is_needed() {
+                self.contacts.insert(*broker);
+                self.early_peers.insert(*broker);
             }
         }
         for broker in changed {
@@ -95,11 +87,10 @@ impl Liveness {
         let (mut suspected, mut dropped) = (Vec::new(), Vec::new());
         for broker in &self.contacts {
             let peer = self.peers.get_mut(broker).expect("a contact is a peer");
-            if !peer.suspected && now >= peer.suspect_at(self.timing).max(self.patient_until) {
-                peer.suspected = true;
+            if now >= self.patient_until && peer.reachability.expire(self.timing, now) {
                 suspected.push(*broker);
             }
-            if peer.suspected && !peer.is_needed && now >= peer.needs_us_until {
+            if peer.reachability.is_overdue_but_unneeded() && now >= peer.needs_us_until {
                 dropped.push(*broker);
             }
         }
@@ -135,7 +126,7 @@ impl Liveness {
                 Pace::Slow if may_slow_down => Pace::Slow,
                 _ => Pace::Fast,
             };
-            (peer.is_needed || now < peer.needs_us_until).then_some((*broker, pace))
+            peer.gets_heartbeats(now).then_some((*broker, pace))
         };
         self.contacts.iter().filter_map(target).collect()
     }
@@ -173,8 +164,8 @@ impl Liveness {
         }
 
         targets.retain(|broker| {
-            let peer = self.peers.get(broker).filter(|peer| !peer.is_gone);
-            peer.is_some_and(|peer| peer.is_needed || now < peer.needs_us_until)
+            let peer = self.peers.get(broker).filter(|peer| !peer.is_removed());
+            peer.is_some_and(|peer| peer.gets_heartbeats(now))
         });
         let again = self.is_broadcast_pending.then_some(self.next_broadcast);
         (targets.into_iter().collect(), again)

@@ -169,10 +169,9 @@ impl Liveness {
         if broker == self.me {
             return;
         }
-        if self.peers.get(&broker).is_none_or(|peer| peer.is_gone) {
+        if self.peers.get(&broker).is_none_or(Peer::is_removed) {
             let peer = self.peers.entry(broker).or_insert_with(|| Peer::new(now));
-            // If it is rejoining, its last heartbeat may be long ago.
-            (peer.is_gone, peer.heard) = (false, None);
+            peer.reachability.join();
             self.peer_count += 1;
             self.are_contacts_outdated = true;
         }
@@ -182,8 +181,12 @@ impl Liveness {
 
     /// Removes a broker that has left the cluster. Promises to it still hold.
     pub fn remove_peer(&mut self, broker: BrokerId) {
-        if let Some(peer) = self.peers.get_mut(&broker).filter(|peer| !peer.is_gone) {
-            (peer.is_gone, peer.is_needed) = (true, false);
+        if let Some(peer) = self
+            .peers
+            .get_mut(&broker)
+            .filter(|peer| !peer.is_removed())
+        {
+            peer.reachability.remove();
             self.peer_count -= 1;
             self.are_contacts_outdated = true;
             self.drop_contact(broker);
@@ -235,8 +238,8 @@ impl Liveness {
     /// Records that a peer's connection has closed, so it may have died. Clients are not sent to it
     /// until it shows that it is alive. Returns whether this is a change.
     pub fn connection_ended(&mut self, broker: BrokerId, now: Duration) -> bool {
-        let heard = self.peers.get_mut(&broker).filter(|peer| peer.is_heard());
-        let is_new = heard.is_some_and(|peer| peer.disconnected.replace(now).is_none());
+        let peer = self.peers.get_mut(&broker);
+        let is_new = peer.is_some_and(|peer| peer.reachability.record_disconnect(now));
         if is_new {
             self.early_peers.insert(broker);
             self.report_change(broker);
@@ -257,7 +260,7 @@ impl Liveness {
         if std::mem::replace(&mut peer.was_alive, is_alive) == is_alive {
             return;
         }
-        if !peer.is_gone {
+        if !peer.is_removed() {
             self.reachability_changes.push((broker, is_alive));
         }
 
@@ -577,7 +580,7 @@ impl Liveness {
 
     /// Returns the other brokers of the cluster.
     pub fn peers(&self) -> impl Iterator<Item = BrokerId> {
-        let present = self.peers.iter().filter(|(_, peer)| !peer.is_gone);
+        let present = self.peers.iter().filter(|(_, peer)| !peer.is_removed());
         present.map(|(broker, _)| *broker)
     }
 

@@ -10,8 +10,7 @@ use ottla_base::ids::{BrokerId, PartitionId};
 
 use super::detector::Liveness;
 use super::directory::Subscriber;
-use super::messages::{BrokerStatus, BrokerUpdate, DirectoryAck, DirectoryUpdate};
-use super::peer::Peer;
+use super::messages::{BrokerUpdate, DirectoryAck, DirectoryUpdate};
 
 /// A heartbeat takes no further broker's claims once it has this many.
 const CLAIMS_PER_UPDATE: usize = 8_192;
@@ -42,9 +41,11 @@ impl Liveness {
             let Some(peer) = self.peers.get(broker) else {
                 continue;
             };
-            let Some(status) = status(peer) else { continue };
+            let Some(status) = peer.reachability.status() else {
+                continue;
+            };
             let position = subscriber.positions.get(broker).copied();
-            let delta = peer.boot.filter(|_| peer.is_heard()).map(|boot| {
+            let delta = peer.boot.filter(|_| peer.is_direct()).map(|boot| {
                 let position = position.filter(|it| it.boot == boot);
                 let version = position.map_or(0, |it| it.version.min(peer.claims.version()));
                 (boot, peer.claims_since(version))
@@ -73,7 +74,7 @@ impl Liveness {
         self.leader(PartitionId::CONTROLLER)
             .filter(|(leader, _)| *leader == from)?;
         // No broker reports on the controller leader, so only its own heartbeats count.
-        self.peers.get_mut(&from)?.reported = BrokerStatus::Down;
+        self.peers.get_mut(&from)?.reachability.forget_report();
 
         let mut positions = Vec::new();
         if update.wants_positions {
@@ -90,13 +91,11 @@ impl Liveness {
             let Some(peer) = self.peers.get_mut(&broker) else {
                 continue;
             };
-            let was_reported = std::mem::replace(&mut peer.reported, status) != BrokerStatus::Down;
-            if was_reported && !self.contacts.contains(&broker) {
-                peer.last_sign = now;
-            }
+            let is_contact = self.contacts.contains(&broker);
+            peer.reachability.record_report(status, is_contact, now);
             if let Some((boot, delta)) = claims {
                 // The report may be about an earlier process, so it must not end a promise.
-                let is_bound = peer.is_heard() || now < peer.promised_until;
+                let is_bound = peer.is_direct() || now < peer.promised_until;
                 if peer.boot != Some(boot) && !is_bound && !peer.is_past_boot(boot) {
                     self.restart_peer(broker, boot, false, now);
                 }
@@ -104,7 +103,7 @@ impl Liveness {
                     self.apply_claims(broker, delta);
                 }
             }
-            if !self.peers[&broker].is_heard() {
+            if !self.peers[&broker].is_direct() {
                 self.set_peer_health(broker, health);
             }
             self.update_reachability(broker);
@@ -149,7 +148,7 @@ impl Liveness {
             let own = peer.position();
             let has_claims = position.boot == own.boot && position.version >= own.version;
             let is_current = subscriber.pending.get(&broker) <= Some(&ack.sequence);
-            if is_current && (has_claims || !peer.is_heard()) {
+            if is_current && (has_claims || !peer.is_direct()) {
                 subscriber.pending.remove(&broker);
                 has_advanced |= before != Some(position);
             }
@@ -158,14 +157,5 @@ impl Liveness {
         if has_advanced && subscriber.pending.values().any(|at| *at <= ack.sequence) {
             self.early_peers.insert(from);
         }
-    }
-}
-
-/// Returns a peer's status, or `None` while its first heartbeat is awaited.
-fn status(peer: &Peer) -> Option<BrokerStatus> {
-    match (peer.is_heard(), peer.disconnected) {
-        (true, None) => Some(BrokerStatus::Alive),
-        (true, Some(_)) => Some(BrokerStatus::Disconnected),
-        (false, _) => (peer.suspected || peer.is_gone).then_some(BrokerStatus::Down),
     }
 }

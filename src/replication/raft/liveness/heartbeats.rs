@@ -12,7 +12,7 @@ use super::messages::{
     ResponseExtension,
 };
 use super::support::Support;
-use super::timing::{BEAT_EVERY, Pace, Timing};
+use super::timing::{Pace, Timing};
 
 /// A peer that is not responding gets no more changes than this. It is asked for its version first.
 const UNSOLICITED_CHANGES_MAX: u64 = 256;
@@ -34,7 +34,7 @@ impl Liveness {
         let is_responding = support.fresh_until(now).is_some();
         let delta = self.claims_delta(support.claims_version, is_responding);
         let (refusals, accepted_version) = (support.refusals, support.accepted_version);
-        let wants_heartbeats = peer.is_some_and(|peer| peer.is_needed);
+        let wants_heartbeats = peer.is_some_and(|peer| peer.reachability.is_needed());
 
         let is_link_poor = peer.is_some_and(|it| it.link.is_poor());
         let wants_claims =
@@ -105,7 +105,7 @@ impl Liveness {
         self.update_contacts(now);
         let Heartbeat { base, extension } = heartbeat;
         let peer = self.peers.get(&from)?;
-        if peer.is_gone || !peer.is_next(&base) {
+        if peer.is_removed() || !peer.is_next(&base) {
             return None;
         }
         let asked = extension.as_ref().map_or(Pace::Fast, |it| it.pace);
@@ -190,27 +190,26 @@ impl Liveness {
             self.restart_peer(from, beat.boot, true, now);
         }
         let peer = self.peers.get_mut(&from).expect("the sender is a peer");
-        let (was_heard, disconnected) = (peer.is_heard(), peer.disconnected);
-        let was_served = peer.is_needed || now < peer.needs_us_until;
-        (peer.sent, peer.heard, peer.last_sign) = (Some(beat.sent), Some(now), now);
-        (peer.pace, peer.suspected) = (pace, false);
+        let was_direct = peer.is_direct();
+        let disconnected = peer.reachability.disconnected_at();
+        let was_served = peer.gets_heartbeats(now);
+        peer.sent = Some(beat.sent);
+        peer.reachability.record_heartbeat(pace, is_new_boot, now);
         peer.record_direct_boot(beat.boot);
         peer.needs_us_until = if wants_heartbeats {
             now + self.timing.promise(pace)
         } else {
             now
         };
-        // A heartbeat that was sent before the connection closed may be read only now.
-        peer.disconnected = disconnected.filter(|at| !is_new_boot && now < *at + BEAT_EVERY);
 
-        if !was_heard {
+        if !was_direct {
             peer.steady_since = Some(now);
         }
-        if !was_heard || is_new_boot || (wants_heartbeats && !was_served) {
+        if !was_direct || is_new_boot || (wants_heartbeats && !was_served) {
             self.contacts.insert(from);
             self.early_peers.insert(from);
         }
-        if !was_heard || disconnected != peer.disconnected {
+        if !was_direct || disconnected != peer.reachability.disconnected_at() {
             self.update_reachability(from);
         }
     }
@@ -280,8 +279,7 @@ impl Liveness {
         peer.unheard = unheard;
         peer.link
             .record_response(sent, now, peer.support.pace, peer.support.timing);
-        // A response to a heartbeat from before the connection closed does not prove anything.
-        let has_reconnected = peer.disconnected.take_if(|at| *at <= sent).is_some();
+        let has_reconnected = peer.reachability.record_response(sent);
         let is_reset = peer.support.claims_version < known;
 
         // Send what was held back while the peer was not responding, or what it has lost.

@@ -108,7 +108,7 @@ impl Liveness {
 
     /// Asks for a probe, because a large message to a peer may be stuck.
     pub(crate) fn request_probe(&mut self, broker: BrokerId) {
-        if let Some(peer) = self.peers.get_mut(&broker).filter(|it| it.is_heard()) {
+        if let Some(peer) = self.peers.get_mut(&broker).filter(|it| it.is_direct()) {
             peer.link.wants_probe = self.uses_health && !self.flaws.has(Flaw::LinksNotProbed);
         }
     }
@@ -117,7 +117,7 @@ impl Liveness {
     pub(crate) fn request_all_probes(&mut self) {
         for broker in self.contacts.clone() {
             let peer = &self.peers[&broker];
-            if peer.is_needed && !peer.has_poor_link() {
+            if peer.reachability.is_needed() && !peer.has_poor_link() {
                 self.request_probe(broker);
                 self.early_peers.insert(broker);
             }
@@ -126,7 +126,7 @@ impl Liveness {
 
     pub(crate) fn awaits_probes(&self) -> bool {
         let mut peers = self.contacts.iter().map(|it| &self.peers[it]);
-        peers.any(|it| it.is_heard() && it.link.is_undecided())
+        peers.any(|it| it.is_direct() && it.link.is_undecided())
     }
 
     /// Returns whether the link to a running peer is poor or down, although neither end is degraded.
@@ -142,7 +142,7 @@ impl Liveness {
 
     /// Starts a probe of the link to a peer if one is due, and returns its timeout.
     pub(crate) fn start_probe(&mut self, broker: BrokerId, now: Duration) -> Option<Duration> {
-        let peer = self.peers.get_mut(&broker).filter(|it| it.is_heard())?;
+        let peer = self.peers.get_mut(&broker).filter(|it| it.is_direct())?;
         peer.link.start_probe(now, self.timing)
     }
 
@@ -150,7 +150,7 @@ impl Liveness {
     pub(crate) fn finish_probe(&mut self, broker: BrokerId, has_passed: Option<bool>) {
         if let Some(peer) = self.peers.get_mut(&broker) {
             peer.link
-                .finish_probe(has_passed.filter(|_| peer.is_heard()));
+                .finish_probe(has_passed.filter(|_| peer.is_direct()));
         }
     }
 
@@ -238,13 +238,13 @@ impl Liveness {
         for broker in &self.contacts {
             let peer = self.peers.get_mut(broker).expect("a contact is a peer");
             // Only a sign of life from after the failure distinguishes the link from a crash.
-            let is_sent_to = peer.is_needed || now < peer.needs_us_until;
-            let is_late =
-                is_sent_to && peer.is_heard() && peer.heard > Some(peer.link.timely_until);
+            let is_late = peer.gets_heartbeats(now)
+                && peer.is_direct()
+                && peer.reachability.last_heartbeat() > Some(peer.link.timely_until);
             let is_unheard = peer.only_responds(now, self.timing);
             peer.link
                 .record_step(is_late || is_unheard, step, self.timing);
-            peer.is_running = peer.is_heard() || is_unheard;
+            peer.is_running = peer.is_direct() || is_unheard;
             peer.flapping
                 .record(works(peer), 2 * working >= self.contacts.len(), now);
             if peer.is_impaired() || peer.health.is_degraded() {

@@ -9,9 +9,10 @@ use super::change_log::ChangeLog;
 use super::flapping::Flapping;
 use super::health::BrokerHealth;
 use super::link_quality::LinkQuality;
-use super::messages::{AcceptedDelta, Beat, BrokerStatus, ClaimsDelta, ClaimsPosition};
+use super::messages::{AcceptedDelta, Beat, ClaimsDelta, ClaimsPosition};
+use super::peer_state::{PeerState, Reachability};
 use super::support::Support;
-use super::timing::{Pace, Timing};
+use super::timing::Timing;
 
 /// The number of a broker's earlier boot ids that are remembered to recognize late heartbeats.
 const PAST_BOOTS_MAX: usize = 8;
@@ -37,8 +38,6 @@ pub(crate) struct Assessment {
 
 #[derive(Debug, Default)]
 pub(super) struct Peer {
-    /// Whether the peer has left the cluster.
-    pub(super) is_gone: bool,
     pub(super) boot: Option<u64>,
     /// The last boot id that came from the peer itself rather than from the controller leader.
     direct_boot: Option<u64>,
@@ -47,26 +46,14 @@ pub(super) struct Peer {
     pub(super) booted: Option<Duration>,
     pub(super) has_restarted: bool,
 
-    /// When the peer was last known to be alive, or when this broker began to wait for it.
-    pub(super) last_sign: Duration,
+    pub(super) reachability: Reachability,
     /// When its last heartbeat was sent, by its own clock.
     pub(super) sent: Option<Duration>,
-    /// When that heartbeat arrived.
-    pub(super) heard: Option<Duration>,
-    /// The pace at which it is expected to send heartbeats.
-    pub(super) pace: Pace,
-    pub(super) suspected: bool,
     /// Since when it has been reachable without a restart or an interruption.
     pub(super) steady_since: Option<Duration>,
-    /// When its connection closed, unless it has shown since that it is alive.
-    pub(super) disconnected: Option<Duration>,
-    /// Its status according to the controller leader.
-    pub(super) reported: BrokerStatus,
     /// The result of [`Peer::is_alive`] when it was last acted on.
     pub(super) was_alive: bool,
 
-    /// Whether this broker needs its heartbeats.
-    pub(super) is_needed: bool,
     /// Until when it needs this broker's heartbeats.
     pub(super) needs_us_until: Duration,
     /// Until when it is a voter of a group that this broker leads and that is in use.
@@ -103,7 +90,7 @@ pub(super) struct Peer {
 impl Peer {
     pub(super) fn new(now: Duration) -> Self {
         Self {
-            last_sign: now,
+            reachability: Reachability::new(now),
             ..Self::default()
         }
     }
@@ -268,56 +255,54 @@ impl Peer {
 
     /// Returns whether a vote against the peer in this group must be refused.
     pub(super) fn has_promise(&self, group: PartitionId, now: Duration) -> bool {
-        (self.is_heard() && self.accepts(group)) || now < self.promise_ends(group)
+        (self.is_direct() && self.accepts(group)) || now < self.promise_ends(group)
     }
 
-    /// Returns whether the peer's own heartbeats are arriving.
-    pub(super) fn is_heard(&self) -> bool {
-        self.heard.is_some() && !self.suspected && !self.is_gone
+    pub(super) fn state(&self) -> PeerState {
+        self.reachability.state()
     }
 
-    /// Returns whether the peer is reachable. The controller leader's report counts unless this
-    /// broker has waited in vain for the peer's heartbeats.
+    pub(super) fn is_direct(&self) -> bool {
+        self.state() == PeerState::Direct
+    }
+
     pub(super) fn is_alive(&self) -> bool {
-        let is_missed = self.is_gone || (self.is_needed && self.suspected);
-        self.is_heard() || (self.reported != BrokerStatus::Down && !is_missed)
+        matches!(self.state(), PeerState::Direct | PeerState::Reported)
+    }
+
+    pub(super) fn is_removed(&self) -> bool {
+        self.state() == PeerState::Removed
+    }
+
+    /// See [`Reachability::is_disconnected`].
+    pub(super) fn is_disconnected(&self) -> bool {
+        self.reachability.is_disconnected()
+    }
+
+    /// Returns whether this broker sends it heartbeats, because either of them needs the other's.
+    pub(super) fn gets_heartbeats(&self, now: Duration) -> bool {
+        self.reachability.is_needed() || now < self.needs_us_until
     }
 
     /// Returns whether the peer neither sends heartbeats nor responds to them.
     pub(super) fn is_down(&self, now: Duration) -> bool {
-        self.is_needed && self.suspected && self.support.fresh_until(now).is_none()
-    }
-
-    /// Returns whether the peer may have just died, so that clients should not be sent to it.
-    pub(super) fn is_disconnected(&self) -> bool {
-        if self.is_heard() {
-            self.disconnected.is_some()
-        } else {
-            self.reported == BrokerStatus::Disconnected
-                || (self.is_needed && self.disconnected.is_some())
-        }
-    }
-
-    /// Returns when the peer is suspected unless a heartbeat arrives.
-    pub(super) fn suspect_at(&self, timing: Timing) -> Duration {
-        self.last_sign + timing.promise(self.pace)
+        self.state() == PeerState::Suspected && self.support.fresh_until(now).is_none()
     }
 
     /// Returns whether the peer responds to heartbeats, but its own do not arrive.
     pub(super) fn only_responds(&self, now: Duration, timing: Timing) -> bool {
-        self.is_needed
-            && self.suspected
-            && self.link.acked_sent > self.suspect_at(timing)
+        self.state() == PeerState::Suspected
+            && self.link.acked_sent > self.reachability.overdue_at(timing)
             && self.support.fresh_until(now).is_some()
     }
 
     pub(super) fn has_poor_link(&self) -> bool {
         (self.is_running && self.link.is_poor())
-            || (self.is_heard() && (self.link.is_poor() || self.link.is_poor_for_peer))
+            || (self.is_direct() && (self.link.is_poor() || self.link.is_poor_for_peer))
     }
 
     pub(super) fn is_impaired(&self) -> bool {
-        self.has_poor_link() || (self.is_heard() && self.health.is_disk_stalled)
+        self.has_poor_link() || (self.is_direct() && self.health.is_disk_stalled)
     }
 }
 

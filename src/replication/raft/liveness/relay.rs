@@ -47,7 +47,7 @@ impl Liveness {
     pub(super) fn unreachable_neighbors(&self) -> Vec<BrokerId> {
         let is_missed = |broker: &&BrokerId| {
             let peer = self.peers.get(broker);
-            peer.is_some_and(|peer| peer.is_needed && !peer.is_alive())
+            peer.is_some_and(|peer| peer.reachability.is_needed() && !peer.is_alive())
         };
         if self.is_sparse() {
             self.neighbors.keys().filter(is_missed).copied().collect()
@@ -69,7 +69,7 @@ impl Liveness {
 
         let relay = |broker: &BrokerId| {
             let peer = self.peers.get(broker)?;
-            (peer.is_heard() && peer.disconnected.is_none()).then(|| Relay {
+            (peer.is_direct() && !peer.is_disconnected()).then(|| Relay {
                 broker: *broker,
                 claimed: peer.claims_since(0).claimed,
             })
@@ -110,7 +110,7 @@ impl Liveness {
     ) -> Option<(BrokerId, Term)> {
         let is_unreachable = |(broker, _): &(BrokerId, Term)| {
             let peer = self.peers.get(broker);
-            peer.is_some_and(|peer| !peer.is_gone && !peer.is_alive())
+            peer.is_some_and(|peer| !peer.is_removed() && !peer.is_alive())
         };
         let relayed = self.relayed.leaders(group, now).filter(is_unreachable);
         let newest = relayed
@@ -128,7 +128,7 @@ impl Liveness {
     pub(crate) fn is_failing_over(&self, group: PartitionId, now: Duration) -> bool {
         let mut closed = self
             .claimants(group)
-            .filter_map(|(_, peer)| peer.disconnected);
+            .filter_map(|(_, peer)| peer.reachability.disconnected_at());
         closed.any(|at| now < at + self.timing.extend(FAILOVER_MAX))
     }
 

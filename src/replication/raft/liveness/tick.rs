@@ -45,8 +45,8 @@ impl Liveness {
     pub fn suspects_at(&self) -> Option<Duration> {
         let contacts = self.contacts.iter().map(|broker| &self.peers[broker]);
         let first = contacts
-            .filter(|it| it.is_heard())
-            .map(|it| it.suspect_at(self.timing))
+            .filter(|it| it.is_direct())
+            .map(|it| it.reachability.overdue_at(self.timing))
             .min();
         first.map(|first| first.max(self.patient_until))
     }
@@ -54,21 +54,22 @@ impl Liveness {
     /// Returns whether a broker is unreachable and has been silent for at least the given duration.
     #[must_use]
     pub fn is_silent_for(&self, broker: BrokerId, at_least: Duration, now: Duration) -> bool {
-        let is_silent = |peer: &Peer| !peer.is_alive() && now >= peer.last_sign + at_least;
+        let is_silent =
+            |peer: &Peer| !peer.is_alive() && now >= peer.reachability.last_sign() + at_least;
         broker != self.me && self.peers.get(&broker).is_none_or(is_silent)
     }
 
     /// Returns the time since a broker's last heartbeat, or `None` if none has arrived.
     #[must_use]
     pub fn silence(&self, broker: BrokerId, now: Duration) -> Option<Duration> {
-        Some(now.saturating_sub(self.peers.get(&broker)?.heard?))
+        Some(now.saturating_sub(self.peers.get(&broker)?.reachability.last_heartbeat()?))
     }
 
     /// Returns how long a peer has worked without a restart or an interruption, less the delay of a
     /// flapping one.
     #[must_use]
     pub fn reachable_for(&self, peer: BrokerId, now: Duration) -> Option<Duration> {
-        let peer = self.peers.get(&peer).filter(|peer| peer.is_heard())?;
+        let peer = self.peers.get(&peer).filter(|peer| peer.is_direct())?;
         Some(now.saturating_sub(peer.steady_since? + peer.flapping.delay()))
     }
 
