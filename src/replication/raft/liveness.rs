@@ -37,7 +37,6 @@ mod heartbeats;
 mod impairment;
 #[cfg(test)]
 mod impairment_tests;
-mod lease_deadline;
 mod leases;
 mod link_quality;
 mod messages;
@@ -45,11 +44,12 @@ mod peer;
 mod peer_state;
 mod relay;
 mod relayed_claims;
-mod support;
+mod serving;
 #[cfg(test)]
 mod tests;
 mod tick;
 mod timing;
+mod voters;
 mod votes;
 #[cfg(test)]
 mod votes_tests;
@@ -58,10 +58,11 @@ mod work_queue;
 pub use claims::Claims;
 pub use contacts::FULL_MESH_BROKERS_MAX;
 pub use deprecated::LeaseInputs;
-pub use detector::{Due, Liveness, Stand};
+pub use detector::{Due, Liveness};
 pub use flapping::STEADY_AFTER;
 pub(crate) use group::IN_USE_FOR;
 pub use health::BrokerHealth;
+pub use leases::Stand;
 pub(crate) use messages::{
     AcceptedDelta, BrokerStatus, BrokerUpdate, ClaimsDelta, ClaimsPosition, DirectoryAck,
     DirectoryUpdate, Heartbeat, HeartbeatExtension, HeartbeatResponse, ResponseExtension,

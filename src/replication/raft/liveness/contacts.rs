@@ -10,6 +10,7 @@ use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, PartitionId};
 
 use super::detector::Liveness;
+use super::leases::Support;
 use super::timing::Pace;
 
 /// Up to this cluster size, every broker sends fast heartbeats to every other broker.
@@ -31,15 +32,15 @@ impl Liveness {
     /// Starts to grant the long promises of slow heartbeats. The caller must ensure that the next
     /// process calls [`Liveness::inherit_long_promises`].
     pub(crate) fn grant_long_promises(&mut self) {
-        self.grants_long_promises = true;
+        self.leases.allow_long_promises();
     }
 
     /// Refuses votes until the long promises of the previous process have ended, and returns when.
     pub(crate) fn inherit_long_promises(&mut self) -> Duration {
         if !self.flaws.has(Flaw::LongPromiseForgotten) {
-            self.votes_from = self.started + self.inherited_timing.promise(Pace::Slow);
+            self.leases.inherit_long_promises();
         }
-        self.votes_from
+        self.inherited_promises_end()
     }
 
     /// Announces the stop, and keeps all leases short, so that groups fail over quickly afterwards.
@@ -105,9 +106,8 @@ impl Liveness {
     /// Returns the pace that this broker asks a peer for.
     pub(super) fn wanted_pace(&self, to: BrokerId, now: Duration) -> Pace {
         let is_in_use = self.peers.get(&to).is_some_and(|it| now < it.in_use_until);
-        let controller = self.groups.get(&PartitionId::CONTROLLER);
-        let backs_controller =
-            self.claims(PartitionId::CONTROLLER) && controller.is_some_and(|it| it.has_voter(to));
+        let backs_controller = self.claims(PartitionId::CONTROLLER)
+            && self.leases.voters(PartitionId::CONTROLLER).contains(to);
         if !self.is_sparse() || self.health.is_stopping || is_in_use || backs_controller {
             Pace::Fast
         } else {
@@ -121,7 +121,8 @@ impl Liveness {
         let target = |broker: &BrokerId| {
             let peer = &self.peers[broker];
             // Slow down only after the peer has agreed to it, or has become unreachable.
-            let may_slow_down = peer.support.is_slow() || peer.is_down(now);
+            let may_slow_down = self.leases.support(*broker).is_some_and(Support::is_slow)
+                || self.is_down(*broker, now);
             let pace = match self.wanted_pace(*broker, now) {
                 Pace::Slow if may_slow_down => Pace::Slow,
                 _ => Pace::Fast,
@@ -152,7 +153,8 @@ impl Liveness {
         let has_report = std::mem::take(&mut self.has_unreported_changes);
         self.is_broadcast_pending |= has_new_claims || (has_report && self.publishes_directory());
 
-        let is_up = |broker: &&BrokerId| self.peers.get(broker).is_some_and(|it| !it.is_down(now));
+        let is_up =
+            |broker: &&BrokerId| self.peers.contains_key(broker) && !self.is_down(**broker, now);
         if self.is_broadcast_pending && (now >= self.next_broadcast || !self.is_sparse()) {
             let contacts = u32::try_from(self.contacts.len()).unwrap_or(u32::MAX);
             let pause = BROADCAST_INTERVAL_MIN.max(BROADCAST_INTERVAL_PER_CONTACT * contacts);

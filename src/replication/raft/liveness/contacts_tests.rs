@@ -315,11 +315,10 @@ fn breaks_a_lease(seed: u64, flaws: Flaws) -> bool {
         }
         for _ in 0..random.random_range(1..25) {
             ring.run(ms(20));
-            let (_, version) = ring.brokers[4].claims.get(group(4)).unwrap();
             for follower in [5, 6] {
-                let support = &ring.brokers[4].peers[&id(follower)].support;
+                let leases = &ring.brokers[4].leases;
                 let refuses = ring.brokers[follower].refuses(group(4), id(11 - follower), ring.now);
-                if support.gives_lease(group(4), version, ring.now) && refuses.is_none() {
+                if leases.is_supported_by(id(follower), group(4), ring.now) && refuses.is_none() {
                     return true;
                 }
             }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, PartitionId, Term};
 
-use super::detector::{Liveness, Stand};
+use super::detector::Liveness;
+use super::leases::Stand;
 use super::messages::{Ack, Beat, Heartbeat, HeartbeatResponse, Lagging, Reached};
 
 /// A summary of everything that this broker's leases depend on. While it is equal, so are they.
@@ -47,18 +48,14 @@ impl Liveness {
     /// Returns what this broker's leases depend on at `now`.
     #[must_use]
     pub fn inputs(&self, now: Duration) -> LeaseInputs {
-        let support = self.peers.iter().map(|(broker, peer)| {
-            let it = &peer.support;
-            (
-                *broker,
-                it.fresh_until(now).is_some(),
-                it.claims_version,
-                it.accepted.len(),
-            )
+        let support = self.peers.keys().filter_map(|broker| {
+            let it = self.leases.support(*broker)?;
+            let is_responding = self.leases.is_responding(*broker, now);
+            Some((*broker, is_responding, it.claims_version, it.accepted.len()))
         });
         LeaseInputs {
-            generation: self.lease_generation,
-            claims_version: self.claims.version(),
+            generation: self.lease_validity().0,
+            claims_version: self.leases.claims().version(),
             support: support.collect(),
         }
     }
@@ -85,22 +82,17 @@ impl Liveness {
     /// Returns the groups that this broker claims, each with its term.
     #[must_use]
     pub fn claimed(&self) -> Vec<(PartitionId, Term)> {
-        self.claims.iter().collect()
+        self.leases.claims().iter().collect()
     }
 
     /// Returns every `turns`-th claim, starting with number `turn`. Groups with a single voter are
     /// left out unless `alone` is set.
     #[must_use]
     pub fn claimed_of(&self, alone: bool, turns: u32, turn: u32) -> Vec<(PartitionId, Term)> {
-        let is_shared = |group: &PartitionId| {
-            !self.peers.is_empty()
-                && !self
-                    .groups
-                    .get(group)
-                    .is_some_and(|it| it.is_alone(self.me))
-        };
+        let is_shared = |group: &PartitionId| !self.peers.is_empty() && !self.is_only_voter(*group);
         let taken = self
-            .claims
+            .leases
+            .claims()
             .iter()
             .skip(turn as usize)
             .step_by(turns as usize);

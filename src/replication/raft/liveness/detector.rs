@@ -7,16 +7,16 @@ use ottla_base::flaws::Flaws;
 use ottla_base::ids::{BrokerId, PartitionId, Term};
 use ottla_base::scope::PartitionScope;
 
-use super::claims::Claims;
 use super::directory::Directory;
 use super::election_queue::ElectionQueue;
-use super::group::{Group, Leadership, Vote};
+use super::group::{Group, Leadership};
 use super::health::{BrokerHealth, DiskMonitor};
-use super::lease_deadline::LeaseDeadline;
+use super::leases::{Leases, Support};
 use super::messages::ClaimsDelta;
 use super::peer::{Assessment, Peer};
 use super::relayed_claims::RelayedClaims;
-use super::timing::{BEAT_EVERY, PROMISE, Timing};
+use super::timing::{BEAT_EVERY, Timing};
+use super::voters::Voters;
 use super::work_queue::WorkQueue;
 
 /// After a peer restarts, the controller leader sends this many Raft heartbeats, this far apart.
@@ -24,9 +24,6 @@ const CONTROLLER_HEARTBEATS: u32 = 3;
 const CONTROLLER_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Each of them goes to all brokers, so they are at least this far apart for each broker.
 const CONTROLLER_HEARTBEAT_PAUSE_PER_PEER: Duration = Duration::from_millis(10);
-
-/// The vote of a local replica: its term, and the broker that it voted for.
-pub type Stand = (Term, BrokerId);
 
 /// An action that the failure detector asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,18 +40,13 @@ pub struct Liveness {
     pub(super) me: BrokerId,
     pub(super) boot: u64,
     pub(super) flaws: Flaws,
-    pub(super) started: Duration,
-    /// When the promises of this broker's previous process have ended.
-    pub(super) votes_from: Duration,
+    pub(super) leases: Leases,
     pub(super) last_tick: Duration,
     /// No peer is suspected before this time.
     pub(super) patient_until: Duration,
     pub(super) is_incremental: bool,
-    pub(super) grants_long_promises: bool,
     pub(super) uses_health: bool,
     pub(super) timing: Timing,
-    /// The timing of the previous process's promises.
-    pub(super) inherited_timing: Timing,
     pub(super) health: BrokerHealth,
     pub(super) assessment: Assessment,
     pub(super) disk: DiskMonitor,
@@ -77,7 +69,6 @@ pub struct Liveness {
     leaders: BTreeMap<PartitionId, Leadership>,
     /// Increases with every change to `leaders` or to a peer's claims.
     pub(super) leader_changes: u64,
-    pub(super) claims: Claims,
     /// The claimed groups that have lagging voters, each with the brokers of those voters.
     pub(super) lagging: BTreeMap<PartitionId, Vec<BrokerId>>,
     pub(super) relayed: RelayedClaims,
@@ -88,9 +79,6 @@ pub struct Liveness {
     pub(super) elections: ElectionQueue,
     /// The groups that may have gained or lost their lease.
     pub(super) lease_checks: WorkQueue,
-    /// Must increase with every event, other than the passing of time, that can end a lease.
-    pub(super) lease_generation: u64,
-    pub(super) lease_deadline: LeaseDeadline,
 
     /// The peers that need a heartbeat before their next regular one.
     pub(super) early_peers: BTreeSet<BrokerId>,
@@ -111,15 +99,12 @@ impl Liveness {
             me,
             boot,
             flaws: Flaws::NONE,
-            started: now,
-            votes_from: now + PROMISE,
+            leases: Leases::new(me, now),
             last_tick: now,
             patient_until: now,
             is_incremental: false,
-            grants_long_promises: false,
             uses_health: false,
             timing: Timing::default(),
-            inherited_timing: Timing::default(),
             health: BrokerHealth::default(),
             assessment: Assessment::default(),
             disk: DiskMonitor::default(),
@@ -134,15 +119,12 @@ impl Liveness {
             groups: BTreeMap::new(),
             leaders: BTreeMap::new(),
             leader_changes: 0,
-            claims: Claims::default(),
             lagging: BTreeMap::new(),
             relayed: RelayedClaims::default(),
             directory: Directory::default(),
             leader_checks: WorkQueue::default(),
             elections: ElectionQueue::default(),
             lease_checks: WorkQueue::default(),
-            lease_generation: 0,
-            lease_deadline: LeaseDeadline::default(),
             early_peers: BTreeSet::new(),
             has_new_claims: false,
             has_unreported_changes: false,
@@ -160,8 +142,8 @@ impl Liveness {
     /// Sets the failure timeout, and that of the previous process. The next process must inherit
     /// at least `timing`.
     pub(crate) fn set_timing(&mut self, timing: Timing, inherited: Timing) {
-        (self.timing, self.inherited_timing) = (timing, inherited);
-        self.votes_from = self.started + inherited.extend(PROMISE);
+        self.timing = timing;
+        self.leases.inherit_promises(inherited);
     }
 
     /// Adds a broker of the cluster.
@@ -172,6 +154,7 @@ impl Liveness {
         if self.peers.get(&broker).is_none_or(Peer::is_removed) {
             let peer = self.peers.entry(broker).or_insert_with(|| Peer::new(now));
             peer.reachability.join();
+            self.leases.add_peer(broker);
             self.peer_count += 1;
             self.are_contacts_outdated = true;
         }
@@ -197,22 +180,10 @@ impl Liveness {
     pub(super) fn drop_contact(&mut self, broker: BrokerId) {
         self.contacts.remove(&broker);
         self.directory.subscribers.remove(&broker);
-        self.check_leases_supported_by(broker);
-        self.lease_generation += 1;
+        let groups = self.leases.end_support(broker);
+        self.check_leases(groups);
         if let Some(peer) = self.peers.get_mut(&broker) {
-            peer.support.expire();
-            peer.support.bounds_leases = false;
             (peer.link, peer.is_running, peer.assessment) = Default::default();
-        }
-    }
-
-    /// Discards what an earlier process of a peer has acknowledged.
-    pub(super) fn reset_support(&mut self, broker: BrokerId) {
-        self.check_leases_supported_by(broker);
-        self.directory.subscribers.remove(&broker);
-        self.lease_generation += 1;
-        if let Some(peer) = self.peers.get_mut(&broker) {
-            peer.support.reset();
         }
     }
 
@@ -227,7 +198,9 @@ impl Liveness {
         let Some(peer) = self.peers.get_mut(&broker) else {
             return;
         };
-        for group in peer.restart(boot, is_direct, now) {
+        let groups = peer.restart(boot, is_direct, now);
+        self.leases.process_ended(broker, &groups);
+        for group in groups {
             self.claim_changed(broker, group);
         }
         self.failed_peers.push(broker);
@@ -264,7 +237,8 @@ impl Liveness {
             self.reachability_changes.push((broker, is_alive));
         }
 
-        let led = peer.accepted.entries().keys().chain(&peer.unchecked);
+        let accepted = self.leases.promises().accepted(broker);
+        let led = accepted.entries().keys().chain(&peer.unchecked);
         let mut groups: Vec<PartitionId> = led.copied().collect();
         if !is_alive {
             self.failed_peers.push(broker);
@@ -294,18 +268,14 @@ impl Liveness {
         order: Vec<BrokerId>,
         voted: Option<Term>,
     ) {
-        let candidate = self.me;
-        let state = Group {
-            voters,
-            order,
-            votes: voted
-                .map(|term| Vote { term, candidate })
-                .into_iter()
-                .collect(),
-            ..Group::default()
-        };
         self.elections.remove(group);
-        self.change_group(group, |slot| *slot = Some(state));
+        self.change_group(group, |slot, leases| {
+            *slot = Some(Group {
+                order,
+                ..Group::default()
+            });
+            leases.open(group, Voters::new(voters), voted);
+        });
         // A claim that was refused because the replica was not open is no reason for an election.
         for broker in self.claimant_ids(group).to_vec() {
             let claims = self.peers.get_mut(&broker).map(|peer| &mut peer.claims);
@@ -318,12 +288,12 @@ impl Liveness {
 
     /// Sets a group's voters.
     pub fn set_voters(&mut self, group: PartitionId, voters: Vec<BTreeSet<BrokerId>>) {
-        let me = self.me;
-        self.change_group(group, |slot| {
+        let (me, voters) = (self.me, Voters::new(voters));
+        self.change_group(group, |slot, leases| {
             if let Some(state) = slot {
-                state.voters = voters;
-                state.may_be_voter &= !state.has_voter(me);
+                state.may_be_voter &= !voters.contains(me);
             }
+            leases.set_voters(group, voters);
         });
         self.hasten_heartbeats(group);
     }
@@ -331,7 +301,7 @@ impl Liveness {
     /// Sets a group's brokers in order of leader preference.
     pub fn set_order(&mut self, group: PartitionId, order: &[BrokerId]) {
         if self.groups.get(&group).is_some_and(|it| it.order != order) {
-            self.change_group(group, |slot| {
+            self.change_group(group, |slot, _| {
                 if let Some(state) = slot {
                     state.order = order.to_vec();
                 }
@@ -343,22 +313,29 @@ impl Liveness {
     pub fn close(&mut self, group: PartitionId) {
         self.withdraw(group);
         self.elections.remove(group);
-        self.change_group(group, |slot| *slot = None);
+        self.change_group(group, |slot, leases| {
+            *slot = None;
+            leases.close(group);
+        });
         self.recheck_claims(group);
     }
 
     /// Adds, changes or removes a group, and updates the neighbors.
-    fn change_group(&mut self, group: PartitionId, change: impl FnOnce(&mut Option<Group>)) {
+    fn change_group(
+        &mut self,
+        group: PartitionId,
+        change: impl FnOnce(&mut Option<Group>, &mut Leases),
+    ) {
         let me = self.me;
-        let neighbors = |slot: &Option<Group>| {
+        let neighbors = |slot: &Option<Group>, leases: &Leases| {
             slot.as_ref()
-                .map(|it| it.neighbors(group, me))
+                .map(|it| it.neighbors(group, leases.voters(group), me))
                 .unwrap_or_default()
         };
         let mut slot = self.groups.remove(&group);
-        let before = neighbors(&slot);
-        change(&mut slot);
-        let after = neighbors(&slot);
+        let before = neighbors(&slot, &self.leases);
+        change(&mut slot, &mut self.leases);
+        let after = neighbors(&slot, &self.leases);
         self.groups.extend(slot.map(|state| (group, state)));
 
         for broker in after.difference(&before) {
@@ -374,7 +351,7 @@ impl Liveness {
                 self.are_contacts_outdated = true;
             }
         }
-        self.revoke_cached_lease(group);
+        self.check_own_lease(group);
         self.check_leader(group);
     }
 
@@ -404,6 +381,7 @@ impl Liveness {
             self.report_change(broker);
         }
         for group in changed {
+            self.leases.claim_ended(broker, group);
             self.claim_changed(broker, group);
         }
     }
@@ -425,8 +403,20 @@ impl Liveness {
         if leadership.latest_term.is_none() && leadership.claimants.is_empty() {
             self.leaders.remove(&group);
         }
-        self.revoke_cached_lease(group);
+        if self.claims(group) {
+            self.leases
+                .set_competing_term(group, self.highest_claim(group));
+            self.check_leases([group]);
+        }
         self.check_leader(group);
+    }
+
+    /// Returns the highest term in which a peer claims a group.
+    fn highest_claim(&self, group: PartitionId) -> Option<Term> {
+        let claims = self
+            .claimants(group)
+            .filter_map(|(_, it)| it.claims.get(group));
+        claims.map(|claim| claim.term).max()
     }
 
     pub(super) fn note_leader(&mut self, group: PartitionId, term: Term) {
@@ -449,9 +439,8 @@ impl Liveness {
     /// Claims a group that this broker leads in `term`.
     pub fn claim(&mut self, group: PartitionId, term: Term) {
         if self.groups.contains_key(&group) && self.claimed_in(group) != Some(term) {
-            self.revoke_cached_lease(group);
             self.note_leader(group, term);
-            self.claims.claim(group, term);
+            self.leases.claim(group, term, self.highest_claim(group));
             self.own_claim_changed(group);
             self.hasten_heartbeats(group);
         }
@@ -460,8 +449,7 @@ impl Liveness {
     /// Withdraws the claim on a group.
     pub fn withdraw(&mut self, group: PartitionId) {
         if self.claims(group) {
-            self.revoke_cached_lease(group);
-            self.claims.withdraw(group);
+            self.leases.withdraw(group);
             self.own_claim_changed(group);
         }
     }
@@ -473,27 +461,23 @@ impl Liveness {
         }
         self.lagging.remove(&group);
         self.has_new_claims = true;
-        self.check_lease(group);
+        self.check_leases([group]);
         self.check_leader(group);
     }
 
     /// Switches to fast heartbeats to a group's voters while this broker leads it and it is in use.
     pub(super) fn hasten_heartbeats(&mut self, group: PartitionId) {
-        let Some(state) = self
-            .groups
-            .get(&group)
-            .filter(|_| self.claims.get(group).is_some())
-        else {
+        let Some(state) = self.groups.get(&group).filter(|_| self.claims(group)) else {
             return;
         };
-        for broker in state.voters.iter().flatten() {
-            let Some(peer) = self.peers.get_mut(broker) else {
+        for broker in self.leases.voters(group).iter() {
+            let Some(peer) = self.peers.get_mut(&broker) else {
                 continue;
             };
             peer.in_use_until = peer.in_use_until.max(state.in_use_until);
             let is_wanted = group == PartitionId::CONTROLLER || self.last_tick < state.in_use_until;
-            if is_wanted && peer.support.is_slow() {
-                self.early_peers.insert(*broker);
+            if is_wanted && self.leases.support(broker).is_some_and(Support::is_slow) {
+                self.early_peers.insert(broker);
             }
         }
     }
@@ -509,7 +493,7 @@ impl Liveness {
         } else {
             self.lagging.insert(group, brokers);
         }
-        self.claims.resend(group);
+        self.leases.resend_claim(group);
     }
 
     /// Returns whether clients are likely to be waiting for a group.
@@ -521,29 +505,6 @@ impl Liveness {
     pub(super) fn check_leader(&mut self, group: PartitionId) {
         if self.groups.contains_key(&group) {
             self.leader_checks.push(group, self.is_urgent(group));
-        }
-    }
-
-    pub(super) fn check_lease(&mut self, group: PartitionId) {
-        self.lease_checks.push(group, self.is_urgent(group));
-    }
-
-    pub(super) fn check_leases_supported_by(&mut self, broker: BrokerId) {
-        let accepted = self
-            .peers
-            .get(&broker)
-            .into_iter()
-            .flat_map(|it| &it.support.accepted);
-        for group in accepted.copied().collect::<Vec<_>>() {
-            self.check_lease(group);
-        }
-    }
-
-    /// Records an event that may end this broker's lease on a group.
-    pub(super) fn revoke_cached_lease(&mut self, group: PartitionId) {
-        if self.claims(group) {
-            self.lease_generation += 1;
-            self.check_lease(group);
         }
     }
 
@@ -591,19 +552,19 @@ impl Liveness {
     /// Returns the number of groups that this broker claims.
     #[must_use]
     pub fn claims_count(&self) -> usize {
-        self.claims.count()
+        self.leases.claims().count()
     }
 
     /// Returns whether this broker claims a group.
     #[must_use]
     pub fn claims(&self, group: PartitionId) -> bool {
-        self.claims.get(group).is_some()
+        self.leases.claims().get(group).is_some()
     }
 
     /// Returns the term in which this broker claims a group, even if no peer accepts the claim.
     #[must_use]
     pub fn claimed_in(&self, group: PartitionId) -> Option<Term> {
-        self.claims.get(group).map(|(term, _)| term)
+        self.leases.claims().get(group).map(|(term, _)| term)
     }
 
     /// Returns whether a broker is reachable. In a large cluster, the controller leader reports this
@@ -657,9 +618,9 @@ impl Liveness {
 
     /// Returns whether this broker claims a group, or a reachable peer whose claim it has not refused.
     pub(super) fn has_leader(&self, group: PartitionId) -> bool {
-        let leads = |(_, peer): (BrokerId, &Peer)| {
+        let leads = |(broker, peer): (BrokerId, &Peer)| {
             let is_unchecked = peer.claims.get(group).is_some_and(|it| !it.is_checked);
-            peer.is_alive() && (peer.accepts(group) || is_unchecked)
+            peer.is_alive() && (self.leases.promises().accepts(broker, group) || is_unchecked)
         };
         self.claims(group) || self.claimants(group).any(leads)
     }

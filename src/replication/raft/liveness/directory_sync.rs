@@ -95,7 +95,7 @@ impl Liveness {
             peer.reachability.record_report(status, is_contact, now);
             if let Some((boot, delta)) = claims {
                 // The report may be about an earlier process, so it must not end a promise.
-                let is_bound = peer.is_direct() || now < peer.promised_until;
+                let is_bound = peer.is_direct() || self.leases.promises().is_bound_to(broker, now);
                 if peer.boot != Some(boot) && !is_bound && !peer.is_past_boot(boot) {
                     self.restart_peer(broker, boot, false, now);
                 }

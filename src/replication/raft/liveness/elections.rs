@@ -121,7 +121,7 @@ impl Liveness {
         let is_voter = self
             .groups
             .get(&group)
-            .is_some_and(|it| it.has_voter(self.me) || it.may_be_voter);
+            .is_some_and(|it| self.leases.voters(group).contains(self.me) || it.may_be_voter);
         if !is_voter || self.has_leader(group) {
             return self.elections.remove(group);
         }
@@ -178,7 +178,7 @@ impl Liveness {
         let is_ignored = self.flaws.has(Flaw::ElectionRequestsIgnored);
         if group == PartitionId::CONTROLLER {
             Priority::Controller
-        } else if (self.is_urgent(group) && !is_ignored) || state.is_alone(self.me) {
+        } else if (self.is_urgent(group) && !is_ignored) || self.is_only_voter(group) {
             Priority::Urgent
         } else if state.created_with > 0 && !self.was_led(group) {
             Priority::New
@@ -197,10 +197,10 @@ impl Liveness {
         draw: &mut impl FnMut(u64) -> u64,
     ) -> Duration {
         let state = &self.groups[&group];
-        if state.is_alone(self.me) {
+        if self.is_only_voter(group) {
             return now;
         }
-        let promises = self.claimants(group).map(|(_, it)| it.promise_ends(group));
+        let promises = self.leases.promises().for_group(group).map(|(_, end)| end);
         let promised = promises.max().unwrap_or_default() + PROMISE_MARGIN;
 
         let rank = self.rank(group);
@@ -217,28 +217,29 @@ impl Liveness {
                 BACKLOG_DELAY + (OPEN_FOR + IDLE_INTERVAL * 2 * backlog) * rank
             }
             // A stopping leader has withdrawn its claim for a transfer, which a campaign would disturb.
-            _ if state
-                .voters
+            _ if self
+                .leases
+                .voters(group)
                 .iter()
-                .flatten()
-                .any(|it| self.health(*it).is_stopping) =>
+                .any(|it| self.health(it).is_stopping) =>
             {
                 self.timing.extend(OPEN_FOR)
             }
             _ => Duration::ZERO,
         };
-        promised.max(self.votes_from).max(now + delay)
+        promised.max(self.inherited_promises_end()).max(now + delay)
             + self.turn() * rank
             + jitter(PROMISE_MARGIN / 2, draw)
     }
 
     fn rank(&self, group: PartitionId) -> u32 {
-        let state = &self.groups[&group];
+        let (state, voters) = (&self.groups[&group], self.leases.voters(group));
         if !self.can_lead(self.me) {
-            return UNFIT_TURNS + state.rank(group, self.me, |broker| self.is_alive(broker));
+            return UNFIT_TURNS
+                + state.rank(group, voters, self.me, |broker| self.is_alive(broker));
         }
         let is_awaited = self.is_awaited(group);
-        state.rank(group, self.me, |broker| {
+        state.rank(group, voters, self.me, |broker| {
             !is_awaited && self.can_lead(broker)
         })
     }
@@ -259,7 +260,11 @@ impl Liveness {
             .into_iter()
             .flat_map(queued)
             .chain(queued(Priority::Idle).take(BACKLOG_MIN))
-            .filter(|group| failed.iter().any(|it| self.groups[group].has_voter(*it)))
+            .filter(|group| {
+                failed
+                    .iter()
+                    .any(|it| self.leases.voters(*group).contains(*it))
+            })
             .collect();
         for group in groups {
             let campaign = self.elections.get(group).expect("the group is queued");
@@ -326,15 +331,17 @@ impl Liveness {
                 .take(ELECTIONS_OPEN_MAX)
                 .collect();
             for group in due {
-                let state = &self.groups[&group];
-                let has_majority = state.has_majority(|broker| self.is_alive(broker));
+                let has_majority = self
+                    .leases
+                    .voters(group)
+                    .has_majority(|broker| self.is_alive(broker));
                 if !has_majority && priority >= Priority::New {
                     self.elections.remove(group);
                     self.elections.parked.insert(group);
                     continue;
                 }
                 // An election that needs no other broker, or reaches none, causes little work.
-                let is_counted = has_majority && !state.is_alone(self.me);
+                let is_counted = has_majority && !self.is_only_voter(group);
                 let is_full = is_counted && self.elections.open.len() >= open_max;
                 if started.len() == ELECTIONS_PER_TICK
                     || (is_limited && now < self.elections.next_idle)

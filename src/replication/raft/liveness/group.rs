@@ -5,21 +5,15 @@ use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, PartitionId, Term};
 
+use super::voters::Voters;
+
 /// How long a group counts as in use after a client's last request for it.
 pub(crate) const IN_USE_FOR: Duration = Duration::from_secs(30);
 
-/// A vote that the local replica may have cast.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Vote {
-    pub(super) term: Term,
-    pub(super) candidate: BrokerId,
-}
-
+/// What decides when a group's elections start, and its pace of heartbeats.
 #[derive(Debug, Default)]
 pub(super) struct Group {
-    /// The brokers of the voters. There are two sets during joint consensus.
-    pub(super) voters: Vec<BTreeSet<BrokerId>>,
-    /// Whether the entry that removed the replica from `voters` may be uncommitted.
+    /// Whether the entry that removed the replica from the voters may be uncommitted.
     pub(super) may_be_voter: bool,
     /// The assigned brokers in order of leader preference.
     pub(super) order: Vec<BrokerId>,
@@ -29,28 +23,21 @@ pub(super) struct Group {
     pub(super) is_coordinator: bool,
     /// The number of groups that were created together with this one, or 0 if it is not new.
     pub(super) created_with: u32,
-    /// Votes that the replica's core does not report yet. Claims of earlier terms are refused.
-    pub(super) votes: Vec<Vote>,
 }
 
 impl Group {
-    pub(super) fn has_voter(&self, broker: BrokerId) -> bool {
-        self.voters.iter().any(|set| set.contains(&broker))
-    }
-
-    /// Returns whether `me` has the only voter. Returns `false` if the voters are unknown.
-    pub(super) fn is_alone(&self, me: BrokerId) -> bool {
-        let is_only_me = |set: &BTreeSet<BrokerId>| set.len() == 1 && set.contains(&me);
-        !self.voters.is_empty() && self.voters.iter().all(is_only_me)
-    }
-
     /// Returns the other brokers that this group makes neighbors of `me`. Every broker has a
     /// replica of the controller, so only its voters are neighbors of each other.
-    pub(super) fn neighbors(&self, id: PartitionId, me: BrokerId) -> BTreeSet<BrokerId> {
-        if id == PartitionId::CONTROLLER && !self.has_voter(me) {
+    pub(super) fn neighbors(
+        &self,
+        id: PartitionId,
+        voters: &Voters,
+        me: BrokerId,
+    ) -> BTreeSet<BrokerId> {
+        if id == PartitionId::CONTROLLER && !voters.contains(me) {
             return BTreeSet::new();
         }
-        let all = self.voters.iter().flatten().chain(&self.order).copied();
+        let all = voters.iter().chain(self.order.iter().copied());
         all.filter(|broker| *broker != me).collect()
     }
 
@@ -60,11 +47,12 @@ impl Group {
     pub(super) fn rank(
         &self,
         id: PartitionId,
+        voters: &Voters,
         me: BrokerId,
         is_alive: impl Fn(BrokerId) -> bool,
     ) -> u32 {
-        let voters = self.voters.iter().flatten().copied();
         let mut others: BTreeSet<BrokerId> = voters
+            .iter()
             .filter(|broker| *broker == me || is_alive(*broker))
             .collect();
         let preferred = self.order.iter().copied();
@@ -74,17 +62,6 @@ impl Group {
         let rotated = others.iter().cycle().skip(first).take(others.len());
         let before = preferred.iter().chain(rotated).take_while(|it| **it != me);
         u32::try_from(before.count()).expect("a group has few voters")
-    }
-
-    pub(super) fn has_majority(&self, counts: impl Fn(BrokerId) -> bool) -> bool {
-        self.voters
-            .iter()
-            .all(|set| set.iter().filter(|broker| counts(**broker)).count() * 2 > set.len())
-    }
-
-    /// Returns the highest term in which the replica may have voted without its core reporting it.
-    pub(super) fn voted(&self) -> Option<Term> {
-        self.votes.iter().map(|vote| vote.term).max()
     }
 }
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, PartitionId};
 
-use super::detector::{Liveness, Stand};
+use super::detector::Liveness;
+use super::leases::{Stand, Support};
 use super::messages::{
-    Ack, Beat, ClaimsDelta, Heartbeat, HeartbeatExtension, HeartbeatResponse, Reached,
-    ResponseExtension,
+    AcceptedDelta, Ack, Beat, ClaimsDelta, Heartbeat, HeartbeatExtension, HeartbeatResponse,
+    Reached, ResponseExtension,
 };
-use super::support::Support;
 use super::timing::{Pace, Timing};
 
 /// A peer that is not responding gets no more changes than this. It is asked for its version first.
@@ -22,23 +22,21 @@ impl Liveness {
     pub(crate) fn heartbeat(&mut self, to: BrokerId, now: Duration) -> Heartbeat {
         self.update_contacts(now);
         let pace = self.wanted_pace(to, now);
-        let shortens = pace == Pace::Fast && !self.flaws.has(Flaw::LongLeaseKept);
-        let peer = self.peers.get_mut(&to);
-        if peer.is_some_and(|peer| shortens && peer.support.shorten(now)) {
-            self.renew_lease_deadline(true, now);
+        if pace == Pace::Fast && !self.flaws.has(Flaw::LongLeaseKept) {
+            let groups = self.leases.shorten(to, now);
+            self.check_leases(groups);
         }
 
         let unknown = Support::default();
         let peer = self.peers.get(&to);
-        let support = peer.map_or(&unknown, |peer| &peer.support);
-        let is_responding = support.fresh_until(now).is_some();
+        let support = self.leases.support(to).unwrap_or(&unknown);
+        let is_responding = self.leases.is_responding(to, now);
         let delta = self.claims_delta(support.claims_version, is_responding);
         let (refusals, accepted_version) = (support.refusals, support.accepted_version);
         let wants_heartbeats = peer.is_some_and(|peer| peer.reachability.is_needed());
 
         let is_link_poor = peer.is_some_and(|it| it.link.is_poor());
-        let wants_claims =
-            is_link_poor && peer.is_some_and(|it| it.only_responds(now, self.timing));
+        let wants_claims = is_link_poor && self.only_responds(to, now);
         let extension = self.is_incremental.then(|| HeartbeatExtension {
             pace,
             wants_heartbeats,
@@ -67,10 +65,10 @@ impl Liveness {
 
     /// Returns the changes to this broker's claims for a peer that has the version `known`.
     fn claims_delta(&self, known: u64, is_responding: bool) -> ClaimsDelta {
-        let version = self.claims.version();
+        let version = self.leases.claims().version();
         let mut delta = ClaimsDelta::default();
         if is_responding || version.saturating_sub(known) <= UNSOLICITED_CHANGES_MAX {
-            (delta.since, delta.claimed, delta.withdrawn) = self.claims.since(known);
+            (delta.since, delta.claimed, delta.withdrawn) = self.leases.claims().since(known);
             delta.version = version;
         } else {
             // An empty change. Based on version 0, it would withdraw all claims.
@@ -133,22 +131,13 @@ impl Liveness {
         self.apply_claims(from, delta);
         self.check_claims(from, vote_of);
 
-        let granted = if self.grants_long_promises {
-            asked
-        } else {
-            Pace::Fast
-        };
+        let granted = self.leases.promise(from, asked, timing, now);
         let peer = self.peers.get_mut(&from)?;
-        peer.promised_until = match asked {
-            // The sender has shortened its lease before it asked for a short promise.
-            Pace::Fast => now + timing.promise(granted),
-            Pace::Slow => peer.promised_until.max(now + timing.promise(granted)),
-        };
         let version = peer.claims.version();
         let (refusals, refused) = match all_behind {
             Some(behind) => {
                 peer.behind = behind.into_iter().collect();
-                peer.refusals(base.refusals)
+                peer.refusals(self.leases.promises().accepted(from), base.refusals)
             }
             None => (0, None),
         };
@@ -160,7 +149,7 @@ impl Liveness {
                 .wants_claims
                 .then(|| self.own_relay(from, now))
                 .flatten(),
-            accepted: self.peers[&from].accepted_since(extension.accepted_version),
+            accepted: self.accepted_since(from, extension.accepted_version),
             directory: extension
                 .directory
                 .and_then(|it| self.apply_directory(from, it, now)),
@@ -175,6 +164,18 @@ impl Liveness {
             by: Some((self.me, self.boot)),
         };
         Some(HeartbeatResponse { base, extension })
+    }
+
+    /// Returns the changes to the accepted claims of a peer that has the version `known`.
+    fn accepted_since(&self, leader: BrokerId, known: u64) -> AcceptedDelta {
+        let accepted = self.leases.promises().accepted(leader);
+        let changes = accepted.since(known);
+        AcceptedDelta {
+            since: changes.since,
+            version: accepted.version(),
+            added: changes.present.into_iter().map(|(id, ())| id).collect(),
+            removed: changes.removed,
+        }
     }
 
     /// Records that a peer is alive, and the pace and the heartbeats that it asks for.
@@ -225,22 +226,11 @@ impl Liveness {
             let Some(claim) = peer.claims.get_mut(group) else {
                 continue;
             };
-            let is_accepted = match (self.groups.get_mut(&group), vote_of(group)) {
-                (Some(state), Some((term, voted_for))) => {
-                    // A vote that the core reports needs no record, unless it also ends a claim of
-                    // this broker that has not been withdrawn yet.
-                    let own = self
-                        .claims
-                        .get(group)
-                        .map_or(term, |(own, _)| own.min(term));
-                    state.votes.retain(|vote| vote.term > own);
-                    let follows = term < claim.term || (term == claim.term && voted_for == from);
-                    follows && state.voted() <= Some(claim.term) && !is_replaceable
-                }
-                _ => false,
-            };
             let was_checked = std::mem::replace(&mut claim.is_checked, true);
-            if peer.set_accepted(group, is_accepted) || !was_checked {
+            let has_changed =
+                self.leases
+                    .check_claim(group, from, claim.term, vote_of(group), !is_replaceable);
+            if has_changed || !was_checked {
                 changed.push(group);
             }
         }
@@ -271,20 +261,22 @@ impl Liveness {
             .extension
             .as_mut()
             .and_then(|it| it.directory.take());
-        let peer = self.peers.get_mut(&from).expect("a contact is a peer");
-        let (was_responding, known) = (peer.support.bounds_leases, peer.support.claims_version);
-        let Some(change) = peer.support.apply(response, &self.claims) else {
+        let was_responding = self.leases.is_responding(from, now);
+        let known = self.leases.support(from).map_or(0, |it| it.claims_version);
+        let Some(change) = self.leases.acknowledge(from, response, now) else {
             return Reached::default();
         };
+        let support = self.leases.support(from).expect("a contact is a peer");
+        let peer = self.peers.get_mut(&from).expect("a contact is a peer");
         peer.unheard = unheard;
         peer.link
-            .record_response(sent, now, peer.support.pace, peer.support.timing);
+            .record_response(sent, now, support.pace, support.timing);
         let has_reconnected = peer.reachability.record_response(sent);
-        let is_reset = peer.support.claims_version < known;
+        let is_reset = support.claims_version < known;
 
         // Send what was held back while the peer was not responding, or what it has lost.
-        if (!was_responding && peer.support.fresh_until(now).is_some()) || is_reset {
-            let lacks_claims = peer.support.claims_version < self.claims.version();
+        if (!was_responding && self.leases.is_responding(from, now)) || is_reset {
+            let lacks_claims = support.claims_version < self.leases.claims().version();
             if lacks_claims || self.publishes_directory() {
                 self.early_peers.insert(from);
             }
@@ -292,10 +284,7 @@ impl Liveness {
         if has_reconnected {
             self.update_reachability(from);
         }
-        for group in change.groups {
-            self.check_lease(group);
-        }
-        self.renew_lease_deadline(change.may_revoke, now);
+        self.check_leases(change.groups);
         if let Some(ack) = directory {
             self.directory_acked(from, ack);
         }
@@ -322,11 +311,10 @@ impl Liveness {
             self.restart_peer(from, boot, true, now);
         }
 
-        if self.peers[&from].support.boot != Some(boot) {
-            self.reset_support(from);
-            self.peers
-                .entry(from)
-                .and_modify(|it| it.support.boot = Some(boot));
+        if self.leases.support(from).and_then(|it| it.boot) != Some(boot) {
+            let groups = self.leases.reset_support(from, boot);
+            self.check_leases(groups);
+            self.directory.subscribers.remove(&from);
         }
         true
     }

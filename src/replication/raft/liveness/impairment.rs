@@ -99,9 +99,8 @@ impl Liveness {
     /// Returns whether a peer is impaired, and a majority of a group's voters is healthy.
     pub(super) fn is_replaceable(&self, group: PartitionId, broker: BrokerId) -> bool {
         let has_majority = || {
-            self.groups.get(&group).is_some_and(|it| {
-                !it.voters.is_empty() && it.has_majority(|it| self.is_healthy(it))
-            })
+            let voters = self.leases.voters(group);
+            voters.are_known() && voters.has_majority(|it| self.is_healthy(it))
         };
         self.is_impaired(broker) && (has_majority() || self.flaws.has(Flaw::RefusedWithoutMajority))
     }
@@ -236,12 +235,12 @@ impl Liveness {
             .count();
         let (mut running, mut poor) = (0, 0);
         for broker in &self.contacts {
+            let is_unheard = self.only_responds(*broker, now);
             let peer = self.peers.get_mut(broker).expect("a contact is a peer");
             // Only a sign of life from after the failure distinguishes the link from a crash.
             let is_late = peer.gets_heartbeats(now)
                 && peer.is_direct()
                 && peer.reachability.last_heartbeat() > Some(peer.link.timely_until);
-            let is_unheard = peer.only_responds(now, self.timing);
             peer.link
                 .record_step(is_late || is_unheard, step, self.timing);
             peer.is_running = peer.is_direct() || is_unheard;

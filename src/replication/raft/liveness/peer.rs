@@ -9,10 +9,8 @@ use super::change_log::ChangeLog;
 use super::flapping::Flapping;
 use super::health::BrokerHealth;
 use super::link_quality::LinkQuality;
-use super::messages::{AcceptedDelta, Beat, ClaimsDelta, ClaimsPosition};
+use super::messages::{Beat, ClaimsDelta, ClaimsPosition};
 use super::peer_state::{PeerState, Reachability};
-use super::support::Support;
-use super::timing::Timing;
 
 /// The number of a broker's earlier boot ids that are remembered to recognize late heartbeats.
 const PAST_BOOTS_MAX: usize = 8;
@@ -23,8 +21,6 @@ pub(super) struct Claim {
     pub(super) term: Term,
     /// Whether the claim has been compared with the local replica since either of them appeared.
     pub(super) is_checked: bool,
-    /// The end of the last promise, if the claim is no longer accepted.
-    promised_until: Duration,
 }
 
 /// How a broker was last judged.
@@ -64,13 +60,9 @@ pub(super) struct Peer {
     pub(super) behind: BTreeMap<PartitionId, Vec<BrokerId>>,
     /// The claims to compare with the local replicas before the next response.
     pub(super) unchecked: BTreeSet<PartitionId>,
-    /// The claims that the local replicas follow, and to which `promised_until` applies.
-    pub(super) accepted: ChangeLog<()>,
-    pub(super) promised_until: Duration,
-    /// The digest of the refused claims, and the versions of `claims` and `accepted` that it is for.
+    /// The digest of the refused claims, and the versions of the claims and the accepted ones that it is for.
     refusals: Option<((u64, u64), u64)>,
 
-    pub(super) support: Support,
     /// The brokers that it cannot reach, and when their claims were last relayed to it.
     pub(super) unheard: Vec<BrokerId>,
     pub(super) relayed: Option<Duration>,
@@ -131,8 +123,6 @@ impl Peer {
         (self.boot, self.sent) = (Some(boot), None);
         (self.booted, self.steady_since) = (Some(now), Some(now));
 
-        // A dead process serves no reads, so the promises to it end.
-        self.accepted.clear();
         self.unchecked.clear();
         self.behind.clear();
         let claims = std::mem::take(&mut self.claims);
@@ -160,22 +150,18 @@ impl Peer {
             changed.extend(self.claims.entries().keys().filter(|id| !kept.contains(id)));
         }
         for group in &changed {
-            // A leader stops serving before it withdraws its claim, so the promise ends.
             self.claims.set_in(version, *group, None);
-            self.set_accepted(*group, false);
             self.behind.remove(group);
         }
 
         for (group, term) in delta.claimed {
             let same = self.claims.get(group).copied().filter(|it| it.term == term);
             if same.is_none() {
-                self.set_accepted(group, false);
                 changed.push(group);
             }
             let claim = same.unwrap_or(Claim {
                 term,
                 is_checked: false,
-                promised_until: Duration::ZERO,
             });
             self.claims.set_in(version, group, Some(claim));
             self.behind.remove(&group);
@@ -199,36 +185,15 @@ impl Peer {
         }
     }
 
-    pub(super) fn accepts(&self, group: PartitionId) -> bool {
-        self.accepted.get(group).is_some()
-    }
-
-    /// Sets whether a claim is accepted from now on, and returns whether that is a change.
-    pub(super) fn set_accepted(&mut self, group: PartitionId, is_accepted: bool) -> bool {
-        if self.accepts(group) == is_accepted {
-            return false;
-        }
-        self.accepted.set(group, is_accepted.then_some(()));
-        if let Some(claim) = self.claims.get_mut(group).filter(|_| !is_accepted) {
-            claim.promised_until = self.promised_until;
-        }
-        true
-    }
-
-    pub(super) fn accepted_since(&self, version: u64) -> AcceptedDelta {
-        let changes = self.accepted.since(version);
-        AcceptedDelta {
-            since: changes.since,
-            version: self.accepted.version(),
-            added: changes.present.into_iter().map(|(id, ())| id).collect(),
-            removed: changes.removed,
-        }
-    }
-
     /// For cluster versions below 6, returns the digest of the refused claims, and those claims
     /// unless the digest is `known`.
-    pub(super) fn refusals(&mut self, known: u64) -> (u64, Option<Vec<PartitionId>>) {
-        let (claims, accepted) = (self.claims.entries(), self.accepted.entries());
+    pub(super) fn refusals(
+        &mut self,
+        accepted: &ChangeLog<()>,
+        known: u64,
+    ) -> (u64, Option<Vec<PartitionId>>) {
+        let versions = (self.claims.version(), accepted.version());
+        let (claims, accepted) = (self.claims.entries(), accepted.entries());
         let refused = || -> Vec<PartitionId> {
             if claims.len() == accepted.len() {
                 return Vec::new();
@@ -236,26 +201,11 @@ impl Peer {
             let all = claims.keys().copied();
             all.filter(|id| !accepted.contains_key(id)).collect()
         };
-        let versions = (self.claims.version(), self.accepted.version());
         let cached = self.refusals.filter(|(at, _)| *at == versions);
         let (_, digest) = *self
             .refusals
             .insert(cached.unwrap_or_else(|| (versions, digest(&refused()))));
         (digest, (digest != known).then(refused))
-    }
-
-    /// Returns when the promise not to vote against the peer's claim on a group ends.
-    pub(super) fn promise_ends(&self, group: PartitionId) -> Duration {
-        match self.claims.get(group) {
-            Some(_) if self.accepts(group) => self.promised_until,
-            Some(claim) => claim.promised_until,
-            None => Duration::ZERO,
-        }
-    }
-
-    /// Returns whether a vote against the peer in this group must be refused.
-    pub(super) fn has_promise(&self, group: PartitionId, now: Duration) -> bool {
-        (self.is_direct() && self.accepts(group)) || now < self.promise_ends(group)
     }
 
     pub(super) fn state(&self) -> PeerState {
@@ -282,18 +232,6 @@ impl Peer {
     /// Returns whether this broker sends it heartbeats, because either of them needs the other's.
     pub(super) fn gets_heartbeats(&self, now: Duration) -> bool {
         self.reachability.is_needed() || now < self.needs_us_until
-    }
-
-    /// Returns whether the peer neither sends heartbeats nor responds to them.
-    pub(super) fn is_down(&self, now: Duration) -> bool {
-        self.state() == PeerState::Suspected && self.support.fresh_until(now).is_none()
-    }
-
-    /// Returns whether the peer responds to heartbeats, but its own do not arrive.
-    pub(super) fn only_responds(&self, now: Duration, timing: Timing) -> bool {
-        self.state() == PeerState::Suspected
-            && self.link.acked_sent > self.reachability.overdue_at(timing)
-            && self.support.fresh_until(now).is_some()
     }
 
     pub(super) fn has_poor_link(&self) -> bool {

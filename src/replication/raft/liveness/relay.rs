@@ -37,7 +37,7 @@ impl Liveness {
             |(id, peer): (&BrokerId, &Peer)| (*id, peer.is_alive(), peer.is_disconnected());
         (now < lease_deadline && self.relayed.is_empty()).then(|| LeadershipVersion {
             leader_changes: self.leader_changes,
-            own_claims: self.claims.version(),
+            own_claims: self.leases.claims().version(),
             lease_generation,
             peers: self.peers.iter().map(status).collect(),
         })
@@ -58,9 +58,10 @@ impl Liveness {
 
     /// Returns the claims to relay to a peer now.
     pub(super) fn relays(&mut self, to: BrokerId, now: Duration) -> Vec<Relay> {
+        let is_responding = self.leases.is_responding(to, now);
         let is_due = |peer: &&mut Peer| {
             let has_waited = peer.relayed.is_none_or(|at| now >= at + RELAY_EVERY);
-            !peer.unheard.is_empty() && has_waited && peer.support.fresh_until(now).is_some()
+            !peer.unheard.is_empty() && has_waited && is_responding
         };
         let Some(peer) = self.peers.get_mut(&to).filter(is_due) else {
             return Vec::new();
@@ -82,13 +83,13 @@ impl Liveness {
         // A broker that only responds is the one at fault, and must not attract clients.
         self.contacts
             .iter()
-            .find_map(|it| self.peers[it].support.fresh_until(now))?;
+            .find(|it| self.leases.is_responding(**it, now))?;
         let last = &mut self.peers.get_mut(&to)?.claims_returned;
         last.is_none_or(|at| now >= at + RELAY_EVERY).then(|| {
             *last = Some(now);
             Relay {
                 broker: self.me,
-                claimed: self.claims.iter().collect(),
+                claimed: self.leases.claims().iter().collect(),
             }
         })
     }

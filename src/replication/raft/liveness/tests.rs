@@ -378,9 +378,9 @@ fn a_replica_that_may_have_voted_refuses_claims_of_earlier_terms() {
         cluster.now += ms(1);
         cluster.brokers[0].claim(group(1), term);
         cluster.send(0, 1);
-        !cluster.brokers[0].peers[&BrokerId(2)]
-            .support
-            .gives_lease(group(1), 1, cluster.now)
+        !cluster.brokers[0]
+            .leases
+            .is_supported_by(BrokerId(2), group(1), cluster.now)
     };
     let (leader, rival) = (BrokerId(1), BrokerId(3));
     cluster.brokers[1].vote(group(1), rival, Term(5));

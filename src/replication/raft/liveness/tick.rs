@@ -6,6 +6,7 @@ use ottla_base::ids::{BrokerId, PartitionId};
 
 use super::detector::{Due, Liveness};
 use super::peer::Peer;
+use super::peer_state::PeerState;
 
 impl Liveness {
     /// Advances the time and returns what has to be done. `draw` returns a random number below its
@@ -76,14 +77,22 @@ impl Liveness {
     /// Returns whether a peer neither sends heartbeats nor responds to them, so that requests to it
     /// are pointless.
     pub(crate) fn is_down(&self, broker: BrokerId, now: Duration) -> bool {
-        self.peers
-            .get(&broker)
-            .is_some_and(|peer| peer.is_down(now))
+        let state = self.peers.get(&broker).map(Peer::state);
+        state == Some(PeerState::Suspected) && !self.leases.is_responding(broker, now)
+    }
+
+    /// Returns whether a peer responds to heartbeats, but its own do not arrive.
+    pub(super) fn only_responds(&self, broker: BrokerId, now: Duration) -> bool {
+        let has_responded_since = |peer: &Peer| {
+            peer.state() == PeerState::Suspected
+                && peer.link.acked_sent > peer.reachability.overdue_at(self.timing)
+        };
+        self.peers.get(&broker).is_some_and(has_responded_since)
+            && self.leases.is_responding(broker, now)
     }
 
     /// Returns the groups that this broker leads and in which a peer's replica follows it.
     pub(crate) fn groups_followed_by(&self, broker: BrokerId) -> Vec<PartitionId> {
-        let peer = self.peers.get(&broker).into_iter();
-        peer.flat_map(|it| &it.support.accepted).copied().collect()
+        self.leases.accepted_by(broker)
     }
 }

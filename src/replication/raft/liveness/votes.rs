@@ -5,7 +5,7 @@ use std::time::Duration;
 use ottla_base::ids::{BrokerId, PartitionId, Term};
 
 use super::detector::Liveness;
-use super::group::Vote;
+use super::leases::Vote;
 use super::peer::Peer;
 use super::timing::PROMISE;
 
@@ -29,7 +29,11 @@ impl Liveness {
     }
 
     pub(crate) const fn inherited_promises_end(&self) -> Duration {
-        self.votes_from
+        self.leases.promises().inherited_until()
+    }
+
+    pub(super) fn is_only_voter(&self, group: PartitionId) -> bool {
+        self.leases.voters(group).is_alone(self.me)
     }
 
     /// Returns the reason why `candidate` cannot get a vote now, if there is one.
@@ -40,13 +44,13 @@ impl Liveness {
         candidate: BrokerId,
         now: Duration,
     ) -> Option<&'static str> {
-        let Some(state) = self.groups.get(&group) else {
+        if !self.groups.contains_key(&group) {
             return Some("the group is not open on this broker");
-        };
-        if state.is_alone(self.me) {
+        }
+        if self.is_only_voter(group) {
             return None;
         }
-        if now < self.votes_from {
+        if now < self.inherited_promises_end() {
             return Some(
                 "this broker has just started and may have promised a leader not to vote for \
                  another candidate",
@@ -58,33 +62,31 @@ impl Liveness {
         if self.is_replaceable(group, candidate) {
             return Some("the candidate has a stalled disk or a poor link");
         }
-        self.claimants(group)
-            .any(|(broker, peer)| broker != candidate && peer.has_promise(group, now))
+        let promises = self.leases.promises();
+        // Without this, two brokers that cannot reach each other would depose each other forever.
+        let follows_another = self.claimants(group).any(|(broker, peer)| {
+            broker != candidate && peer.is_direct() && promises.accepts(broker, group)
+        });
+        (promises.forbids(group, candidate, now) || follows_another)
             .then_some("the group has a leader that this broker can reach")
     }
 
     /// Records that the local replica is about to vote in `term`. From now on it accepts no claim of
     /// an earlier term, because otherwise the old and the new leader could both serve reads.
     pub fn vote(&mut self, group: PartitionId, candidate: BrokerId, term: Term) {
-        let vote = Vote { term, candidate };
-        if let Some(state) = self.groups.get_mut(&group)
-            && !state.votes.contains(&vote)
-        {
-            state.votes.push(vote);
+        if self.leases.record_vote(group, Vote { term, candidate }) {
             self.await_vote(group);
         }
         self.recheck_claims(group);
-        self.revoke_cached_lease(group);
+        self.check_own_lease(group);
     }
 
     /// Removes the record of a vote that was not cast, because the replica is still in an earlier
     /// term.
     pub fn did_not_vote(&mut self, group: PartitionId, candidate: BrokerId, term: Term) {
-        if let Some(state) = self.groups.get_mut(&group) {
-            state.votes.retain(|vote| *vote != Vote { term, candidate });
-        }
+        self.leases.forget_vote(group, Vote { term, candidate });
         self.vote_failed(group);
         self.recheck_claims(group);
-        self.revoke_cached_lease(group);
+        self.check_own_lease(group);
     }
 }

@@ -103,7 +103,7 @@ pub(super) struct LivenessGuard<'a> {
 impl LivenessGuard<'_> {
     /// Caches a lease that was observed under this guard, at `now` or later.
     pub(super) fn cache(&self, lease: &CachedLease, term: Term, now: Duration) {
-        if self.lease_validity_covers(now) {
+        if self.may_cache_lease(lease.group, now) {
             let generation = self.publish();
             lease.term.store(term.0, SeqCst);
             lease.generation.store(generation, SeqCst);

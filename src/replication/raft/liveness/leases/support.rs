@@ -5,46 +5,44 @@ use std::time::Duration;
 
 use ottla_base::ids::PartitionId;
 
-use super::claims::Claims;
-use super::messages::{AcceptedDelta, HeartbeatResponse, Reached};
-use super::timing::{Pace, Timing};
+use crate::liveness::claims::Claims;
+use crate::liveness::messages::{AcceptedDelta, HeartbeatResponse, Reached};
+use crate::liveness::timing::{Pace, Timing};
 
 /// A peer's support for this broker's claims, according to its last heartbeat response.
 #[derive(Debug, Default)]
-pub(super) struct Support {
+pub(in crate::liveness) struct Support {
     /// The boot id of the process that responded.
-    pub(super) boot: Option<u64>,
+    pub(in crate::liveness) boot: Option<u64>,
     /// When the last acknowledged heartbeat was sent.
     acked_sent: Option<Duration>,
     /// When the lease from that heartbeat expires.
     until: Duration,
     /// The pace of that lease.
-    pub(super) pace: Pace,
+    pub(in crate::liveness) pace: Pace,
     /// The timing that the peer has granted.
-    pub(super) timing: Timing,
+    pub(in crate::liveness) timing: Timing,
     /// The pace after the last response, at which the next heartbeat was due.
     acked_pace: Pace,
     /// When the last fast heartbeat was sent. It replaces the peer's longer promises.
     fast_sent: Option<Duration>,
     /// The version of this broker's claims that the peer has.
-    pub(super) claims_version: u64,
+    pub(in crate::liveness) claims_version: u64,
     /// Claims up to this version are older than the peer's first response.
     inherited_version: u64,
-    pub(super) accepted: BTreeSet<PartitionId>,
-    pub(super) accepted_version: u64,
+    pub(in crate::liveness) accepted: BTreeSet<PartitionId>,
+    pub(in crate::liveness) accepted_version: u64,
     /// Below cluster version 6: the claims that the peer refuses, and their digest.
     refused: BTreeSet<PartitionId>,
-    pub(super) refusals: u64,
-    /// Whether `until` is included in the shared lease deadline.
-    pub(super) bounds_leases: bool,
+    pub(in crate::liveness) refusals: u64,
 }
 
 /// The effect of a heartbeat response.
 #[derive(Default)]
-pub(super) struct SupportChange {
-    pub(super) reached: Reached,
+pub(in crate::liveness) struct SupportChange {
+    pub(in crate::liveness) reached: Reached,
     /// The groups that may have gained or lost the peer's support.
-    pub(super) groups: Vec<PartitionId>,
+    pub(in crate::liveness) groups: Vec<PartitionId>,
     pub(super) may_revoke: bool,
 }
 
@@ -59,13 +57,14 @@ impl Support {
         now < self.until && self.claims_version >= version && self.accepted.contains(&group)
     }
 
-    pub(super) fn is_slow(&self) -> bool {
+    pub(in crate::liveness) fn is_slow(&self) -> bool {
         self.pace == Pace::Slow
     }
 
     /// Forgets all responses. A fast heartbeat that is in flight may still reach the new process.
-    pub(super) fn reset(&mut self) {
+    pub(super) fn reset(&mut self, boot: u64) {
         *self = Self {
+            boot: Some(boot),
             fast_sent: self.fast_sent,
             ..Self::default()
         };
