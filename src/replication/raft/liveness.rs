@@ -24,10 +24,12 @@ mod claims;
 mod contacts;
 #[cfg(test)]
 mod contacts_tests;
+mod controller_heartbeats;
 mod deprecated;
 mod detector;
 mod directory;
 mod directory_sync;
+mod early_heartbeats;
 mod election_queue;
 mod elections;
 mod flapping;

@@ -46,7 +46,7 @@ impl Liveness {
     /// Announces the stop, and keeps all leases short, so that groups fail over quickly afterwards.
     pub(crate) fn prepare_to_stop(&mut self) {
         self.health.is_stopping = true;
-        self.early_peers.extend(&self.contacts);
+        self.early.peers.extend(&self.contacts);
     }
 
     /// Returns whether the cluster is too large for heartbeats between all brokers.
@@ -74,7 +74,7 @@ impl Liveness {
             changed.push(*broker);
             if peer.reachability.is_needed() {
                 self.contacts.insert(*broker);
-                self.early_peers.insert(*broker);
+                self.early.peers.insert(*broker);
             }
         }
         for broker in changed {
@@ -134,11 +134,11 @@ impl Liveness {
 
     /// Returns whether [`Liveness::take_early_targets`] has new work.
     pub(crate) fn wants_early_heartbeats(&self) -> bool {
-        let has_report = self.publishes_directory() && self.has_unreported_changes;
+        let has_report = self.publishes_directory() && self.early.has_unreported_changes;
         self.are_contacts_outdated
-            || self.has_new_claims
-            || !self.early_peers.is_empty()
-            || (has_report && !self.is_broadcast_pending)
+            || self.early.has_new_claims
+            || !self.early.peers.is_empty()
+            || (has_report && !self.early.is_broadcast_pending)
     }
 
     /// Returns the peers that need a heartbeat before their next regular one, and the time at which
@@ -148,28 +148,35 @@ impl Liveness {
         now: Duration,
     ) -> (Vec<BrokerId>, Option<Duration>) {
         self.update_contacts(now);
-        let mut targets = std::mem::take(&mut self.early_peers);
-        let has_new_claims = std::mem::take(&mut self.has_new_claims);
-        let has_report = std::mem::take(&mut self.has_unreported_changes);
-        self.is_broadcast_pending |= has_new_claims || (has_report && self.publishes_directory());
+        let mut targets = std::mem::take(&mut self.early.peers);
+        let has_new_claims = std::mem::take(&mut self.early.has_new_claims);
+        let has_report = std::mem::take(&mut self.early.has_unreported_changes);
+        self.early.is_broadcast_pending |=
+            has_new_claims || (has_report && self.publishes_directory());
 
-        let is_up =
-            |broker: &&BrokerId| self.peers.contains_key(broker) && !self.is_down(**broker, now);
-        if self.is_broadcast_pending && (now >= self.next_broadcast || !self.is_sparse()) {
+        let mut candidates: Vec<BrokerId> = Vec::new();
+        if self.early.is_broadcast_pending
+            && (now >= self.early.next_broadcast || !self.is_sparse())
+        {
             let contacts = u32::try_from(self.contacts.len()).unwrap_or(u32::MAX);
             let pause = BROADCAST_INTERVAL_MIN.max(BROADCAST_INTERVAL_PER_CONTACT * contacts);
-            (self.is_broadcast_pending, self.next_broadcast) = (false, now + pause);
-            targets.extend(self.contacts.iter().filter(is_up));
+            (self.early.is_broadcast_pending, self.early.next_broadcast) = (false, now + pause);
+            candidates.extend(&self.contacts);
         } else if has_new_claims {
             // A new leader cannot serve until its neighbors have acknowledged the claim.
-            targets.extend(self.neighbors.keys().filter(is_up));
+            candidates.extend(self.neighbors.keys());
         }
+        candidates.retain(|broker| !self.is_down(*broker, now));
+        targets.extend(candidates);
 
         targets.retain(|broker| {
             let peer = self.peers.get(broker).filter(|peer| !peer.is_removed());
             peer.is_some_and(|peer| peer.gets_heartbeats(now))
         });
-        let again = self.is_broadcast_pending.then_some(self.next_broadcast);
+        let again = self
+            .early
+            .is_broadcast_pending
+            .then_some(self.early.next_broadcast);
         (targets.into_iter().collect(), again)
     }
 }

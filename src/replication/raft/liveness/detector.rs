@@ -7,7 +7,9 @@ use ottla_base::flaws::Flaws;
 use ottla_base::ids::{BrokerId, PartitionId, Term};
 use ottla_base::scope::PartitionScope;
 
+use super::controller_heartbeats::ControllerHeartbeats;
 use super::directory::Directory;
+use super::early_heartbeats::EarlyHeartbeats;
 use super::election_queue::ElectionQueue;
 use super::group::{Group, Leadership};
 use super::health::{BrokerHealth, DiskMonitor};
@@ -19,11 +21,8 @@ use super::timing::{BEAT_EVERY, Timing};
 use super::voters::Voters;
 use super::work_queue::WorkQueue;
 
-/// After a peer restarts, the controller leader sends this many Raft heartbeats, this far apart.
+/// After a peer restarts, the controller leader sends this many Raft heartbeats.
 const CONTROLLER_HEARTBEATS: u32 = 3;
-const CONTROLLER_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// Each of them goes to all brokers, so they are at least this far apart for each broker.
-const CONTROLLER_HEARTBEAT_PAUSE_PER_PEER: Duration = Duration::from_millis(10);
 
 /// An action that the failure detector asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,15 +79,8 @@ pub struct Liveness {
     /// The groups that may have gained or lost their lease.
     pub(super) lease_checks: WorkQueue,
 
-    /// The peers that need a heartbeat before their next regular one.
-    pub(super) early_peers: BTreeSet<BrokerId>,
-    pub(super) has_new_claims: bool,
-    pub(super) has_unreported_changes: bool,
-    pub(super) is_broadcast_pending: bool,
-    pub(super) next_broadcast: Duration,
-    /// When the controller's next Raft heartbeat is due, and how many are left.
-    controller_heartbeats: (Duration, u32),
-    last_controller_heartbeat: Option<Duration>,
+    pub(super) early: EarlyHeartbeats,
+    pub(super) controller_heartbeats: ControllerHeartbeats,
 }
 
 impl Liveness {
@@ -125,13 +117,8 @@ impl Liveness {
             leader_checks: WorkQueue::default(),
             elections: ElectionQueue::default(),
             lease_checks: WorkQueue::default(),
-            early_peers: BTreeSet::new(),
-            has_new_claims: false,
-            has_unreported_changes: false,
-            is_broadcast_pending: false,
-            next_broadcast: now,
-            controller_heartbeats: (now, 0),
-            last_controller_heartbeat: None,
+            early: EarlyHeartbeats::default(),
+            controller_heartbeats: ControllerHeartbeats::default(),
         }
     }
 
@@ -159,7 +146,7 @@ impl Liveness {
             self.are_contacts_outdated = true;
         }
         // The peer may have restarted or changed its address.
-        self.early_peers.insert(broker);
+        self.early.peers.insert(broker);
     }
 
     /// Removes a broker that has left the cluster. Promises to it still hold.
@@ -214,7 +201,7 @@ impl Liveness {
         let peer = self.peers.get_mut(&broker);
         let is_new = peer.is_some_and(|peer| peer.reachability.record_disconnect(now));
         if is_new {
-            self.early_peers.insert(broker);
+            self.early.peers.insert(broker);
             self.report_change(broker);
         }
         is_new
@@ -222,7 +209,7 @@ impl Liveness {
 
     pub(super) fn report_change(&mut self, broker: BrokerId) {
         self.directory.changed.insert(broker);
-        self.has_unreported_changes = true;
+        self.early.has_unreported_changes = true;
     }
 
     /// Acts on a change to anything that a peer's reachability depends on.
@@ -460,7 +447,7 @@ impl Liveness {
             self.directory.subscribers.clear();
         }
         self.lagging.remove(&group);
-        self.has_new_claims = true;
+        self.early.has_new_claims = true;
         self.check_leases([group]);
         self.check_leader(group);
     }
@@ -477,7 +464,7 @@ impl Liveness {
             peer.in_use_until = peer.in_use_until.max(state.in_use_until);
             let is_wanted = group == PartitionId::CONTROLLER || self.last_tick < state.in_use_until;
             if is_wanted && self.leases.support(broker).is_some_and(Support::is_slow) {
-                self.early_peers.insert(broker);
+                self.early.peers.insert(broker);
             }
         }
     }
@@ -508,26 +495,12 @@ impl Liveness {
         }
     }
 
-    /// Schedules Raft heartbeats in the controller group, if this broker leads it. Every broker acts
-    /// on the last committed entry, and a peer that was unreachable may not know that it is committed.
+    /// Schedules Raft heartbeats in the controller group, if this broker leads it.
     pub(super) fn request_controller_heartbeats(&mut self, count: u32, now: Duration) {
         if self.claims(PartitionId::CONTROLLER) {
-            let peers = u32::try_from(self.peer_count).unwrap_or(u32::MAX);
-            let pause = CONTROLLER_HEARTBEAT_PAUSE_PER_PEER * peers;
-            let at = self
-                .last_controller_heartbeat
-                .map_or(now, |last| last + pause);
-            self.controller_heartbeats = (at, self.controller_heartbeats.1.max(count));
+            self.controller_heartbeats
+                .request(count, self.peer_count, now);
         }
-    }
-
-    pub(super) fn take_controller_heartbeat(&mut self, now: Duration) -> Option<Due> {
-        let (at, left) = self.controller_heartbeats;
-        (left > 0 && at <= now).then(|| {
-            self.controller_heartbeats = (now + CONTROLLER_HEARTBEAT_INTERVAL, left - 1);
-            self.last_controller_heartbeat = Some(now);
-            Due::Heartbeat(PartitionId::CONTROLLER)
-        })
     }
 
     /// Records a tick. After this broker has stalled, its peers' heartbeats may be waiting to be

@@ -131,7 +131,7 @@ impl Liveness {
                     pending: others.map(|id| (*id, self.directory.sequence)).collect(),
                 };
                 self.directory.subscribers.insert(from, subscriber);
-                self.early_peers.insert(from);
+                self.early.peers.insert(from);
             }
             return;
         };
@@ -155,7 +155,7 @@ impl Liveness {
         }
         // Continue a report that did not fit in one heartbeat.
         if has_advanced && subscriber.pending.values().any(|at| *at <= ack.sequence) {
-            self.early_peers.insert(from);
+            self.early.peers.insert(from);
         }
     }
 }

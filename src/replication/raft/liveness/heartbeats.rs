@@ -208,7 +208,7 @@ impl Liveness {
         }
         if !was_direct || is_new_boot || (wants_heartbeats && !was_served) {
             self.contacts.insert(from);
-            self.early_peers.insert(from);
+            self.early.peers.insert(from);
         }
         if !was_direct || disconnected != peer.reachability.disconnected_at() {
             self.update_reachability(from);
@@ -278,7 +278,7 @@ impl Liveness {
         if (!was_responding && self.leases.is_responding(from, now)) || is_reset {
             let lacks_claims = support.claims_version < self.leases.claims().version();
             if lacks_claims || self.publishes_directory() {
-                self.early_peers.insert(from);
+                self.early.peers.insert(from);
             }
         }
         if has_reconnected {

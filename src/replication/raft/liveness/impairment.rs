@@ -118,7 +118,7 @@ impl Liveness {
             let peer = &self.peers[&broker];
             if peer.reachability.is_needed() && !peer.has_poor_link() {
                 self.request_probe(broker);
-                self.early_peers.insert(broker);
+                self.early.peers.insert(broker);
             }
         }
     }
@@ -275,7 +275,7 @@ impl Liveness {
             } else {
                 self.assessment = *after;
                 self.leader_changes += u64::from(before.cause != after.cause);
-                self.has_new_claims |= before.cause != after.cause;
+                self.early.has_new_claims |= before.cause != after.cause;
             }
         }
     }

@@ -27,11 +27,13 @@ impl Liveness {
         if self.has_backlog() && !had_backlog {
             self.delay_later_turns();
         }
-        let elections = self.start_elections(now, draw).into_iter().map(Due::Elect);
-        self.take_controller_heartbeat(now)
-            .into_iter()
-            .chain(elections)
-            .collect()
+
+        let mut due = Vec::new();
+        if self.controller_heartbeats.take(now) {
+            due.push(Due::Heartbeat(PartitionId::CONTROLLER));
+        }
+        due.extend(self.start_elections(now, draw).into_iter().map(Due::Elect));
+        due
     }
 
     /// Returns whether any group may be waiting for an election, in which case [`Liveness::due`]
