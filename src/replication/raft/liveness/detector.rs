@@ -186,7 +186,7 @@ impl Liveness {
             return;
         };
         let groups = peer.restart(boot, is_direct, now);
-        self.leases.process_ended(broker, &groups);
+        self.leases.process_ended(broker, &groups, is_direct, now);
         for group in groups {
             self.claim_changed(broker, group);
         }
@@ -344,7 +344,7 @@ impl Liveness {
 
     /// Compares the claims on a group with its local replica again before the next responses. The
     /// replica may have started to follow a later leader. Noticing that late is safe, because
-    /// [`Liveness::vote`] is called before any vote counts.
+    /// every vote is recorded before it counts.
     pub(crate) fn recheck_claims(&mut self, group: PartitionId) {
         let claimants = self
             .leaders

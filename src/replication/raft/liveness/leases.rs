@@ -16,6 +16,8 @@
 
 mod promises;
 mod support;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -131,7 +133,15 @@ impl Leases {
     /// Returns whether a group's lease is held at `now`, and [`Self::validity`] covers it. At an
     /// earlier time, it may depend on support that the deadline leaves out.
     pub(super) fn may_cache(&self, group: PartitionId, now: Duration) -> bool {
-        now >= self.deadline_computed && self.holds(group, now)
+        if now < self.deadline_computed || !self.holds(group, now) {
+            return false;
+        }
+        assert!(
+            self.holds(group, self.deadline.saturating_sub(Duration::from_nanos(1))),
+            "lease-outlasts-support: no majority of {group} supports its lease until {:?}",
+            self.deadline
+        );
+        true
     }
 
     pub(super) const fn claims(&self) -> &Claims {
@@ -193,6 +203,18 @@ impl Leases {
         }
     }
 
+    /// Like [`Self::record_vote`], for a vote that must respect all promises.
+    pub(super) fn grant_vote(&mut self, group: PartitionId, vote: Vote, now: Duration) -> bool {
+        let breaks_promise = now < self.promises.inherited_until()
+            || self.promises.forbids(group, vote.candidate, now)
+            || (vote.candidate != self.me && self.holds(group, now));
+        assert!(
+            !breaks_promise || self.voters(group).is_alone(self.me),
+            "vote-despite-promise: {vote:?} in {group}"
+        );
+        self.record_vote(group, vote)
+    }
+
     /// Records a vote before the replica's core can cast it, and returns whether it is new.
     pub(super) fn record_vote(&mut self, group: PartitionId, vote: Vote) -> bool {
         let Some(replica) = self.replica_mut(group) else {
@@ -204,6 +226,7 @@ impl Leases {
             replica.votes.reserve_exact(1);
             replica.votes.push(vote);
         }
+        self.promises.require_check(group);
         is_new
     }
 
@@ -295,7 +318,18 @@ impl Leases {
     }
 
     /// Ends the promises to a peer's earlier process, which claimed `groups` and serves no more reads.
-    pub(super) fn process_ended(&mut self, leader: BrokerId, groups: &[PartitionId]) {
+    /// `is_direct` is set if its successor has said so itself. A third broker's report may be late.
+    pub(super) fn process_ended(
+        &mut self,
+        leader: BrokerId,
+        groups: &[PartitionId],
+        is_direct: bool,
+        now: Duration,
+    ) {
+        assert!(
+            is_direct || !self.promises.is_bound_to(leader, now),
+            "promise-cut-short: a report ends the promise to broker {leader}"
+        );
         self.promises.release_all(leader, groups);
     }
 }
@@ -352,6 +386,11 @@ impl Leases {
         response: HeartbeatResponse,
         now: Duration,
     ) -> Option<SupportChange> {
+        assert!(
+            now < self.deadline,
+            "lease-gap-hidden: a response extends a deadline that passed at {:?}",
+            self.deadline
+        );
         let support = self.supports.get_mut(&peer)?;
         let mut change = support.apply(response, &self.claims)?;
         self.generation += u64::from(change.may_revoke);

@@ -71,10 +71,29 @@ impl Liveness {
             .then_some("the group has a leader that this broker can reach")
     }
 
-    /// Records that the local replica is about to vote in `term`. From now on it accepts no claim of
-    /// an earlier term, because otherwise the old and the new leader could both serve reads.
+    /// Records that the local replica is about to vote in `term`, which [`Self::refuses`] must have
+    /// allowed. From now on it accepts no claim of an earlier term, because otherwise the old and
+    /// the new leader could both serve reads.
+    pub(crate) fn grant_vote(
+        &mut self,
+        group: PartitionId,
+        candidate: BrokerId,
+        term: Term,
+        now: Duration,
+    ) {
+        let is_new = self.leases.grant_vote(group, Vote { term, candidate }, now);
+        self.after_vote(group, is_new);
+    }
+
+    /// Records a vote whatever this broker has promised. That is safe in a leadership transfer,
+    /// which the leader starts only after it has stopped serving.
     pub fn vote(&mut self, group: PartitionId, candidate: BrokerId, term: Term) {
-        if self.leases.record_vote(group, Vote { term, candidate }) {
+        let is_new = self.leases.record_vote(group, Vote { term, candidate });
+        self.after_vote(group, is_new);
+    }
+
+    fn after_vote(&mut self, group: PartitionId, is_new: bool) {
+        if is_new {
             self.await_vote(group);
         }
         self.recheck_claims(group);

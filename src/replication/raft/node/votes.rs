@@ -36,8 +36,10 @@ impl VotePolicy for Node {
         let now = self.now();
         let mut liveness = self.liveness();
         let may = asked == VoteKind::Transfer || liveness.refuses(group, self.me, now).is_none();
-        if may && asked != VoteKind::PreVote {
-            liveness.vote(group, self.me, term);
+        match asked {
+            VoteKind::Transfer => liveness.vote(group, self.me, term),
+            VoteKind::Vote if may => liveness.grant_vote(group, self.me, term, now),
+            VoteKind::Vote | VoteKind::PreVote => {}
         }
         may
     }
@@ -51,16 +53,18 @@ impl VotePolicy for Node {
     ) -> Result<(), &'static str> {
         let now = self.now();
         let mut liveness = self.liveness();
-        if asked != VoteKind::Transfer
-            && !self.flaws.has(Flaw::VoteDespitePromise)
-            && let Some(why) = liveness.refuses(group, candidate.broker, now)
-        {
+        let keeps_promises =
+            asked != VoteKind::Transfer && !self.flaws.has(Flaw::VoteDespitePromise);
+        if keeps_promises && let Some(why) = liveness.refuses(group, candidate.broker, now) {
             return Err(why);
         }
-        if asked == VoteKind::PreVote && liveness.is_awaited(group) {
-            return Err("writes are waiting for the election of this replica");
-        }
-        if asked != VoteKind::PreVote {
+        if asked == VoteKind::PreVote {
+            if liveness.is_awaited(group) {
+                return Err("writes are waiting for the election of this replica");
+            }
+        } else if keeps_promises {
+            liveness.grant_vote(group, candidate.broker, term, now);
+        } else {
             liveness.vote(group, candidate.broker, term);
         }
         Ok(())

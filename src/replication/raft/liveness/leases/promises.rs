@@ -1,6 +1,7 @@
 //! The follower's side of leases: the leaders that this broker must not vote against, and until when.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, PartitionId};
@@ -14,6 +15,8 @@ struct Promise {
     /// The claims that the next response renews it for.
     accepted: ChangeLog<()>,
     until: Duration,
+    /// The accepted claims that a vote may have contradicted since they were checked.
+    unconfirmed: BTreeSet<PartitionId>,
 }
 
 /// How long a promise applies to one claim.
@@ -72,9 +75,8 @@ impl Promises {
         &self,
         group: PartitionId,
     ) -> impl Iterator<Item = (BrokerId, Duration)> {
-        let range = (group, BrokerId(i32::MIN))..=(group, BrokerId(i32::MAX));
         self.by_group
-            .range(range)
+            .range(leaders_of(group))
             .map(|((_, leader), coverage)| match coverage {
                 Coverage::Renewed => (*leader, self.by_leader[leader].until),
                 Coverage::Until(end) => (*leader, *end),
@@ -125,6 +127,11 @@ impl Promises {
     ) -> Pace {
         let granted = if self.may_be_long { asked } else { Pace::Fast };
         let promise = self.promise_mut(leader);
+        assert!(
+            promise.unconfirmed.is_empty(),
+            "promise-after-vote: the claims of broker {leader} on {:?} were not checked again",
+            promise.unconfirmed
+        );
         let until = now + timing.promise(granted);
         promise.until = match asked {
             // The leader has shortened its lease before it asked for a short promise.
@@ -143,6 +150,7 @@ impl Promises {
         is_accepted: bool,
     ) -> bool {
         let promise = self.promise_mut(leader);
+        promise.unconfirmed.remove(&group);
         if promise.accepted.get(group).is_some() == is_accepted {
             return false;
         }
@@ -155,6 +163,15 @@ impl Promises {
         true
     }
 
+    /// Requires the accepted claims on a group to be checked again before their next renewal.
+    pub(super) fn require_check(&mut self, group: PartitionId) {
+        for ((_, leader), coverage) in self.by_group.range(leaders_of(group)) {
+            if let (Coverage::Renewed, Some(promise)) = (coverage, self.by_leader.get_mut(leader)) {
+                promise.unconfirmed.insert(group);
+            }
+        }
+    }
+
     /// Ends the promise on one claim at once.
     pub(super) fn release(&mut self, leader: BrokerId, group: PartitionId) {
         self.set_accepted(leader, group, false);
@@ -163,9 +180,15 @@ impl Promises {
 
     /// Ends the promises on all of a leader's claims, which are on `groups`.
     pub(super) fn release_all(&mut self, leader: BrokerId, groups: &[PartitionId]) {
-        self.promise_mut(leader).accepted.clear();
+        let promise = self.promise_mut(leader);
+        promise.accepted.clear();
+        promise.unconfirmed.clear();
         for group in groups {
             self.by_group.remove(&(*group, leader));
         }
     }
+}
+
+fn leaders_of(group: PartitionId) -> RangeInclusive<(PartitionId, BrokerId)> {
+    (group, BrokerId(i32::MIN))..=(group, BrokerId(i32::MAX))
 }
