@@ -216,6 +216,8 @@ pub enum Flaw {
     LinkGapOmitted,
     /// A reversed topic becomes a mirror although it has unmirrored records.
     LinkUnmirroredIgnored,
+    /// Requests with entries are answered locally too, so that they commit without a follower.
+    AppendsAnsweredLocally,
 }
 
 /// The bug that is planted in a broker, if any.

@@ -122,3 +122,11 @@ async fn a_follower_reports_a_flush_before_it_applies_the_record() {
     assert!(flusher.has_flushed());
     assert_eq!(applied(&cluster, 2), Offset(0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_entry_that_only_local_responses_have_committed_is_not_acknowledged() {
+    let cluster = Cluster::start_with(3, 3, Flaws::plant(Flaw::AppendsAnsweredLocally)).await;
+    let (leader, term) = cluster.elected().await;
+    let outcome = cluster.propose(leader, term, "a record").await;
+    assert!(matches!(outcome, Err(ProposeError::Stopped)), "{outcome:?}");
+}

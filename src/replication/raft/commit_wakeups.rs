@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use crate::ack_check::AckCheck;
 use crate::shard::TaskGroup;
 
 /// The replication progress of a group, as far as it decides which events are urgent.
 #[derive(Debug)]
 pub(crate) struct CommitWakeups {
     tasks: Arc<TaskGroup>,
-    /// The highest index that any follower has acknowledged.
-    acknowledged: AtomicU64,
+    pub(crate) acks: AckCheck,
     committed: AtomicU64,
     /// Whether this replica is a leader that needs followers for a majority.
     needs_followers: AtomicBool,
@@ -34,7 +34,7 @@ impl CommitWakeups {
     pub(crate) fn new(tasks: Arc<TaskGroup>) -> Arc<Self> {
         Arc::new(Self {
             tasks,
-            acknowledged: AtomicU64::new(0),
+            acks: AckCheck::default(),
             committed: AtomicU64::new(0),
             needs_followers: AtomicBool::new(false),
         })
@@ -62,7 +62,7 @@ impl CommitWakeups {
     /// if the append was synced and contains only records that this replica has proposed.
     pub(crate) fn flushed(&self, proposed: Option<u64>, notify: impl FnOnce()) {
         self.deliver(notify, || {
-            let is_ahead = proposed.is_some_and(|last| self.acknowledged.load(SeqCst) < last);
+            let is_ahead = proposed.is_some_and(|last| self.acks.acknowledged() < last);
             is_ahead && self.needs_followers.load(Relaxed)
         });
     }
@@ -70,7 +70,7 @@ impl CommitWakeups {
     /// Calls `notify`, which passes a follower's response to its session. `matched` is the
     /// acknowledged index. `is_awaited` is set if the session needs the response to continue.
     pub(crate) fn responded(&self, matched: Option<u64>, is_awaited: bool, notify: impl FnOnce()) {
-        self.acknowledged.fetch_max(matched.unwrap_or(0), SeqCst);
+        self.acks.record_response(matched.unwrap_or(0));
         self.deliver(notify, || {
             let is_committed = matched.is_some_and(|index| self.is_committed(index));
             is_committed && !is_awaited

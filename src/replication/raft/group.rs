@@ -176,6 +176,15 @@ fn has_other_voters(metrics: &Metrics) -> bool {
     voters.iter().flatten().any(|voter| *voter != metrics.id)
 }
 
+/// Returns the index of the current membership, if it has other voters.
+fn shared_membership(metrics: &Metrics) -> Option<RaftIndex> {
+    let index = metrics
+        .membership_config
+        .log_id()
+        .map_or(0, |id| id.index());
+    has_other_voters(metrics).then_some(RaftIndex(index))
+}
+
 /// Returns whether the leader must renew openraft's lease before proposing. openraft rejects
 /// proposals once no majority has responded for the lease duration, and an idle group sends no
 /// requests that would renew the lease.
@@ -787,8 +796,22 @@ impl Group {
         done: impl FnOnce(Result<Proposed, ProposeError>) + Send + 'static,
     ) {
         let promise = CompletionGuard(Some(done));
+        // If the core has stopped, the dropped `CompletionGuard` reports the error to the caller.
+        let Ok(raft) = self.core.awake().await else {
+            return;
+        };
+        let (shared_membership, must_renew) = self
+            .core
+            .metrics(|metrics| (shared_membership(metrics), must_renew_lease(metrics)));
+        let wakeups = Arc::clone(&self.parts.wakeups);
+        wakeups.set_needs_followers(shared_membership.is_some());
         let responder = Callback::new(
             move |outcome: openraft::raft::ClientWriteResult<TypeConfig>| {
+                if let (Ok(written), Some(membership)) = (&outcome, shared_membership) {
+                    wakeups
+                        .acks
+                        .assert_replicated(log_id(&written.log_id), membership);
+                }
                 promise.complete(match outcome {
                     Ok(written) if written.data.is_blank => Err(ProposeError::NotLeader),
                     Ok(written) => Ok(Proposed {
@@ -801,15 +824,6 @@ impl Group {
             },
         );
 
-        // If the core has stopped, the responder is dropped and its `CompletionGuard` reports the
-        // error to the caller.
-        let Ok(raft) = self.core.awake().await else {
-            return;
-        };
-        let (needs_followers, must_renew) = self
-            .core
-            .metrics(|metrics| (has_other_voters(metrics), must_renew_lease(metrics)));
-        self.parts.wakeups.set_needs_followers(needs_followers);
         if must_renew {
             self.renew_lease(&raft, self.may_renew_locally(term)).await;
         }

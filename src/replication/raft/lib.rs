@@ -9,6 +9,7 @@
 //! (`publish-before-reply`). This module makes no decisions about client requests and holds no
 //! blocking lock across an await.
 
+mod ack_check;
 pub mod applier;
 mod commit_wakeups;
 mod core;

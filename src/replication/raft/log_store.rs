@@ -736,6 +736,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &RaftVote) -> Result<(), io::Error> {
         self.direct.before_change()?;
+        if let Some(wakeups) = &self.wakeups {
+            wakeups.acks.record_vote(Term(vote.leader_id.term));
+        }
         if self.flusher.flaws.has(Flaw::VoteNotStored) && self.id != PartitionId::CONTROLLER {
             return Ok(());
         }
@@ -792,6 +795,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             self.flusher
                 .appended_again(known.last, known.must_sync, done);
             return Ok(());
+        }
+        let is_membership = |it: &&RaftEntry| matches!(it.payload, EntryPayload::Membership(_));
+        if let (Some(entry), Some(wakeups)) = (entries.iter().rfind(is_membership), &self.wakeups) {
+            wakeups.acks.record_membership(log_id(&entry.log_id).index);
         }
 
         let PreparedAppend {

@@ -151,3 +151,26 @@ impl Observer for Publisher {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ottla_base::flaws::Flaws;
+    use ottla_base::ids::{BrokerId, LogId, RaftIndex};
+    use ottla_net::TokioNetwork;
+    use ottla_raft::Peers;
+
+    use super::*;
+
+    #[tokio::test]
+    #[should_panic(expected = "publish-before-reply: entry 1 ")]
+    async fn acknowledging_an_entry_that_readers_cannot_see_is_caught() {
+        let peers = Peers::new(Arc::new(TokioNetwork), "test");
+        let node = Node::new(BrokerId(1), peers, 1, Flaws::NONE);
+        let publisher = Publisher::new(PartitionId::CONTROLLER, Arc::default(), node);
+        publisher
+            .marks
+            .update(|marks| marks.applied = Some(LogId::default()));
+        publisher.assert_published(RaftIndex(0));
+        publisher.assert_published(RaftIndex(1));
+    }
+}

@@ -207,6 +207,7 @@ async fn propose_batch(
                 replica.flusher.room.granted();
             }
             let proposal = shared.clone();
+            let published = Arc::clone(&replica.published);
             let done = acknowledged_first(replica, done, place);
             let ended = move |outcome: Result<ottla_raft::group::Proposed, ProposeError>| {
                 if let Ok(proposed) = &outcome {
@@ -218,6 +219,7 @@ async fn propose_batch(
                         proposed.applied.base_offset, place.base_offset,
                         "overlay-predicts: the offset"
                     );
+                    published.assert_published(place.index);
                 }
                 proposal.ended(place.index, outcome.is_ok(), Some(&header));
                 done(match outcome {

@@ -341,6 +341,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             return futures::future::ready(Ok(responses.boxed())).boxed();
         }
 
+        if self.peers.flaws().has(Flaw::AppendsAnsweredLocally) {
+            let last = |it: AppendEntriesRequest<TypeConfig>| {
+                Ok(Ok(it.entries.last().map(|it| it.log_id).or(it.prev_log_id)))
+            };
+            return futures::future::ready(Ok(input.map(last).boxed())).boxed();
+        }
+
         // A local response does not consume a request from `input`, so no entries are read and the
         // lease is not renewed.
         let answers = match self
