@@ -6,18 +6,71 @@ export CARGO_TERM_PROGRESS_WHEN=never
 
 stage_dir=$(mktemp -d)
 declare -A lanes=()
+stage_pid="" lane_output=""
+overrun_seconds=1200
+# Reaches CI's output from within a lane.
+exec {ci_output}>&1
 
-# `stage NAME COMMAND...` runs a command and records its times.
+# `stage NAME COMMAND...` runs a command and records its times, and its evidence if it fails.
 stage() {
   check_lanes
-  local shown="${*:2}"
+  local shown="${*:2}" evidence=$stage_dir/running/$1 watchdog code=0
   printf '\n== %s: %s\n' "$1" "${shown#eval }"
+  mkdir -p "$evidence"
+  [ -z "$lane_output" ] || ln -s "$lane_output" "$evidence/output"
+  # In the background, because bash postpones its traps until a foreground command has ended.
   (
+    trap - INT QUIT
+    exec {ci_output}>&-
+    export STAGE_EVIDENCE=$evidence
+    echo "$BASHPID" >"$evidence/pid"
     stage_name=$1 stage_began=$SECONDS
     trap 'record_stage $?' EXIT
     trap "trap - EXIT; exit 1" HUP INT TERM
     "${@:2}"
-  )
+  ) <&0 &
+  stage_pid=$!
+  exec {watchdog}> >(watch_stage "$1" >&"$ci_output")
+  wait "$stage_pid" || code=$?
+  stage_pid=""
+  exec {watchdog}>&-
+  wait $! || true
+
+  rm -f "$evidence/pid"
+  [ "$code" -eq 0 ] || print_evidence "$1" "failed" >>"$stage_dir/evidence"
+  rm -rf "$evidence"
+  return "$code"
+}
+
+# `print_evidence STAGE EVENT` prints in one piece, because lanes share the output.
+print_evidence() {
+  local report repeat=$0
+  report=$(STAGE_EVIDENCE=$stage_dir/running/$1 python3 -I tests/harness/evidence.py report 2>&1) || true
+  if [ -n "${is_release:-}" ]; then
+    repeat=".ci/run$(! $is_release || echo " --release")${part_of[$1]:+ --only $1}"
+  fi
+  printf '\n== Evidence: %s %s\n%s%sTo repeat: %s\n' "$1" "$2" "${report:+$report$'\n'}" "${n:+Rotation $n. }" "$repeat"
+}
+
+# Prints a stage's evidence at intervals, until its input is closed. It never ends the stage: the host may be slow.
+watch_stage() {
+  local began=$SECONDS seconds minute
+  while true; do
+    seconds=$overrun_seconds
+    # CI kills a run after 90 minutes, however recently the stage began.
+    for minute in 80 87; do
+      ((60 * minute <= SECONDS || 60 * minute >= SECONDS + seconds)) || seconds=$((60 * minute - SECONDS))
+    done
+    read -r -t "$seconds" || [ $? -gt 128 ] || return 0
+    print_evidence "$1" "is still running after $((SECONDS - began)) s"
+  done
+}
+
+print_running_stages() {
+  local evidence
+  for evidence in "$stage_dir"/running/*; do
+    [ ! -d "$evidence" ] || print_evidence "${evidence##*/}" "was running when the run was terminated"
+  done
 }
 
 record_stage() {
@@ -35,7 +88,7 @@ start_lane() {
   set -m
   (
     set +m
-    lanes=()
+    lanes=() lane_output=$stage_dir/$1
     "$1"
   ) >"$stage_dir/$1" 2>&1 </dev/null &
   lanes[$1]=$!
@@ -83,12 +136,16 @@ clippy() {
 
 stage_report() {
   local code=$? lane
+  # After a signal, the stage may still be cleaning up.
+  [ -z "$stage_pid" ] || wait "$stage_pid" || true
   for lane in "${!lanes[@]}"; do
     kill -- "-${lanes[$lane]}" 2>/dev/null || true
     cat "$stage_dir/$lane"
     printf '\nThe lane %s did not finish.\n' "$lane"
     [ "$code" -ne 0 ] || code=1
   done
+  # Last, because CI may keep only the end of the output.
+  [ ! -f "$stage_dir/evidence" ] || cat "$stage_dir/evidence"
   printf '\n%8s %8s %8s  %s\n' start elapsed CPU stage
   [ ! -f "$stage_dir/times" ] || sort -n -s "$stage_dir/times"
   printf '%6d s in total: %s\n' "$SECONDS" "$([ "$code" -eq 0 ] && echo passed || echo FAILED)"
@@ -97,4 +154,5 @@ stage_report() {
   exit "$code"
 }
 trap stage_report EXIT
-trap "exit 1" HUP INT TERM
+trap "exit 1" INT
+trap "print_running_stages; exit 1" HUP TERM

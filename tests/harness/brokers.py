@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import IO
 
-from . import programs
+from . import evidence, programs
 
 ROOT = programs.TESTS.parent
 READY_SECONDS = 120.0
@@ -132,6 +132,7 @@ class Ottla(Broker):
             self.process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, text=True, env=environment
             )
+        evidence.note_start(self.pid, self.log_file)
         ready = self.ready_line(began + patience)
         self.port = int(ready["kafka"].rsplit(":", 1)[1])
         self.admin, self.registry, self.gateway = (ready.get(name, "") for name in ("admin", "registry", "gateway"))
@@ -145,6 +146,8 @@ class Ottla(Broker):
         threading.Thread(target=self.drain, args=(self.process.stdout, found, seen), daemon=True).start()
         if not seen.wait(max(0.0, deadline - time.monotonic())) or not found:
             code = self.process.poll() if self.process else None
+            if not seen.is_set():
+                evidence.note_failure("not ready")
             self.kill()
             raise BrokerFailed(f"not ready (exit code {code}); the end of its log:\n{self.log()[-3000:]}")
         return found
@@ -196,6 +199,7 @@ class Ottla(Broker):
             return None
 
     def remove(self) -> None:
+        evidence.note_removal(self.pid if self.exit_code(0) is None else 0, self.log_file)
         self.kill()
         self.home.cleanup()
 

@@ -8,6 +8,8 @@ import traceback
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
+from . import evidence
+
 RESULT_MARK = "RESULT "
 
 
@@ -39,6 +41,7 @@ def attempt(scenario: str, run: Callable[[], dict[str, str] | None]) -> Result:
         return Result(scenario, True, seconds=time.monotonic() - began, stored=stored)
     except Exception as error:
         traceback.print_exc()
+        evidence.note_failure()
         detail = f"{type(error).__name__}: {error}".replace("\n", " | ")
         return Result(scenario, False, detail[:400], time.monotonic() - began)
 
