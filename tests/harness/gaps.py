@@ -17,6 +17,8 @@ class Gap:
     seconds: float
     since: float
     """When it began, in seconds after the span's begin; negative: before."""
+    period: tuple[float, float] | None = None
+    """When it began and ended, by `time.monotonic`."""
 
     def __str__(self) -> str:
         return f"{self.partition}: {self.seconds * 1000:.0f} ms from {self.since:+.2f} s"
@@ -33,7 +35,7 @@ def longest(times: array, partition: int, begin: float, end: float) -> Gap:
     if within[0] > begin:
         within.insert(0, begin)
     before, after = max(pairwise(within), key=lambda pair: pair[1] - pair[0], default=(begin, end))
-    return Gap(partition, after - before, before - begin)
+    return Gap(partition, after - before, before - begin, (before, after))
 
 
 def percentile(values: list[float], part: float) -> float:

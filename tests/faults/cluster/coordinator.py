@@ -6,6 +6,7 @@ import time
 from array import array
 from pathlib import Path
 
+from harness import evidence
 from harness.cluster import Cluster
 from harness.commits import Groups
 from harness.gaps import Gaps, longest
@@ -71,6 +72,7 @@ class Rounds:
             self.gaps.add(kind, gap)
             if gap.seconds > STALL_LIMIT:
                 self.wrong.append(f"availability-gap: {group} acknowledged no commit: {gap}")
+                evidence.note_failure(f"a pause of {gap.seconds:.0f} s", gap.period)
         acked = self.groups.acked - before
         self.rows.append((number, victim, len(struck), f"{away:.0f}", f"{ready:.0f}", f"{ended - began:.1f}", acked))
         told = "; ".join(f"{kind}: {worst.worst(kind, 1)[0]}" for kind in worst.kinds)

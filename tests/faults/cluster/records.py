@@ -7,7 +7,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness import check
+from harness import check, evidence
 from harness.cluster import Cluster
 from harness.fresh import Fresh
 from harness.gaps import Gap, Gaps, longest
@@ -171,10 +171,15 @@ class Rounds:
         print(f"\n{self.fresh}")
         for wrong in self.watch.wrong + self.fresh.wrong:
             verdict.count(*wrong.split(": ", 1))
+        pauses: list[Gap] = []
         for kind in (STRUCK, OTHERS, BACK):
             for gap in self.gaps.worst(kind, 20):
                 if gap.seconds > self.gap_limit:
                     verdict.count("availability-gap", f"partition {gap}")
+                    pauses.append(gap)
+        if pauses:
+            worst = max(pauses, key=lambda gap: gap.seconds)
+            evidence.note_failure(f"a pause of {worst.seconds:.0f} s", worst.period)
         head = ("round", "broker", "led", "what", "whole after s", "lasted s", "acked")
         print("\n" + render(head, self.rows))
         print("\n" + render(Gaps.HEAD, self.gaps.rows()))
