@@ -15,6 +15,7 @@ use super::port::ReservedPort;
 use super::server::copy;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_ottla");
+const EVIDENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/harness/evidence.py");
 /// How long a test waits for the ready line, or a line of the log.
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -155,6 +156,13 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
+        if std::thread::panicking() && std::env::var_os("STAGE_EVIDENCE").is_some() {
+            // Saves the state of the broker's threads, which CI prints if the stage fails.
+            let _ = Command::new("python3")
+                .args(["-I", EVIDENCE, "capture", &self.id().to_string()])
+                .arg(std::thread::current().name().unwrap_or("a test"))
+                .status();
+        }
         self.kill();
         if std::thread::panicking() {
             let lines = &self.log().lines;
