@@ -1,5 +1,5 @@
 //! Keeps the `failure-timeout` file, which tells the next process for how long this one may have
-//! promised not to vote (decision 13).
+//! promised not to vote (`replication-timing.md`).
 
 use std::sync::Arc;
 use std::time::Duration;

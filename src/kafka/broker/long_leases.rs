@@ -1,5 +1,5 @@
 //! Keeps the `long-leases` file, which tells the next process that this broker may have granted long
-//! leases and must not vote until they have expired (decision 19).
+//! leases and must not vote until they have expired (`replication-timing.md`).
 
 use std::io;
 use std::sync::Arc;

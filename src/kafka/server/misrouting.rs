@@ -1,4 +1,4 @@
-//! Detects partitions that librdkafka keeps routing to the wrong broker (decision 13).
+//! Detects partitions that librdkafka keeps routing to the wrong broker (`replication-timing.md`).
 //!
 //! If its view of the leader changes from A to B and back before it has moved the partition, it
 //! takes B for a preferred replica. Only another leader change makes it leave B.

@@ -1,4 +1,4 @@
-//! Wakes a leader's Raft core only for events that can commit an entry (decision 18).
+//! Wakes a leader's Raft core only for events that can commit an entry (`replication-timing.md`).
 //!
 //! The leader's own sync commits nothing until a follower has the entry, and an acknowledgment of a
 //! committed entry commits nothing either. Their wakeups are [held back](TaskGroup::hold). This

@@ -1,5 +1,5 @@
 //! Manages a replica's openraft instance, called its *core*. The core is shut down while the
-//! replica hibernates and is restarted on demand (decision 19).
+//! replica hibernates and is restarted on demand (`replication-timing.md`).
 //!
 //! # Invariants
 //! - A replica has at most one core at a time, and its successive cores share one applier.

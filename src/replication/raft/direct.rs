@@ -1,5 +1,5 @@
 //! Lets a follower append its leader's records without its Raft core, and hand them over to the
-//! core in batches (decision 18).
+//! core in batches (`replication-timing.md`).
 //!
 //! For records that continue the log in the current term, Raft requires nothing of a follower but to
 //! store and acknowledge them. This is safe while the core cannot act on its outdated view:

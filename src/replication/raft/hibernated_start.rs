@@ -1,4 +1,4 @@
-//! Opens a replica in hibernation, without starting a Raft core (decision 19).
+//! Opens a replica in hibernation, without starting a Raft core (`replication-timing.md`).
 //!
 //! A starting core applies the committed entries and then waits for messages. This module does the
 //! same without a core, and builds the metrics that the core would report.

@@ -14,10 +14,10 @@
 //! - A vote against a reachable leader is refused even without a promise. Otherwise, two brokers
 //!   that cannot reach each other would depose each other indefinitely.
 //! - The claims of a leader with a stalled disk or a poor link are refused, if a healthy majority
-//!   can replace it (decision 13).
+//!   can replace it (`replication-timing.md`).
 //!
-//! Decision 13 explains the timing, and decision 19 explains which brokers exchange heartbeats in a
-//! large cluster.
+//! Start at `leases`, which has the state that safety depends on, and at `peer_state`.
+//! `docs/internals/replication-timing.md` explains the timing.
 
 mod change_log;
 mod claims;

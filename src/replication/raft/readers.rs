@@ -10,7 +10,7 @@ use tokio::time::Instant;
 /// A follower asks for prompt commit notices for this long after a read.
 const ACTIVE_FOR: Duration = Duration::from_secs(30);
 /// A follower is stalled if it has records but applies none for this long. Even without prompt
-/// commit notices it applies them sooner (decision 18).
+/// commit notices it applies them sooner (`replication-timing.md`).
 const STALLED_AFTER: Duration = Duration::from_secs(3);
 
 /// The recent reads from one follower.

@@ -1,4 +1,4 @@
-//! Holds a provisional leader's requests until its election ends (decision 19).
+//! Holds a provisional leader's requests until its election ends (`replication-timing.md`).
 
 use std::sync::atomic::Ordering::Relaxed;
 

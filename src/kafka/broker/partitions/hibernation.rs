@@ -1,4 +1,4 @@
-//! Hibernates the Raft cores of idle partitions (decision 19).
+//! Hibernates the Raft cores of idle partitions (`replication-timing.md`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -296,7 +296,7 @@ fn reset_misrouted(call: &Call, topic: &mut MetadataResponseTopic) {
     }
 }
 
-/// Speeds up the elections that the client may be waiting for (decision 19). If a topic has few
+/// Speeds up the elections that the client may be waiting for. If a topic has few
 /// leaderless partitions and `is_named` in the request, all of them go first. If it has many, each
 /// gets a provisional leader with an unknown epoch, and the first request there starts its election.
 fn handle_leaderless(
@@ -313,7 +313,7 @@ fn handle_leaderless(
         .filter(|it| is_leaderless(it))
         .count()
         > AWAITED_PARTITIONS_MAX;
-    // Without a leader, such a producer may not ask again for a second (decision 13).
+    // Without a leader, such a producer may not ask again for a second (`replication-timing.md`).
     let needs_leader =
         call.session.is_librdkafka.load(Relaxed) && call.session.awaits_acks.load(Relaxed);
     for partition in topic.partitions.iter_mut().filter(|it| is_leaderless(it)) {

@@ -172,7 +172,7 @@ pub(super) fn partition(
 }
 
 /// Returns the leader epoch of a leaderless partition. It is -1 only if the terms may restart,
-/// because librdkafka then forgets its epoch (decision 13).
+/// because librdkafka then forgets its epoch (`replication-timing.md`).
 fn last_epoch(
     context: &Context,
     id: PartitionId,

@@ -1,4 +1,4 @@
-//! Decides which peers this broker exchanges heartbeats with, and at which pace (decision 19).
+//! Decides which peers this broker exchanges heartbeats with, and at which pace.
 //!
 //! In a small cluster, all peers are *contacts*. In a large one, a broker needs heartbeats from its
 //! *neighbors*, with which it shares a group, and the controller leader needs them from everyone. A

@@ -1,4 +1,4 @@
-//! Delays the return of leaderships to a peer that keeps failing without a restart (decision 13).
+//! Delays the return of leaderships to a peer that keeps failing without a restart.
 
 use std::time::Duration;
 

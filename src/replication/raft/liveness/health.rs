@@ -1,4 +1,4 @@
-//! What a broker reports about itself, and how it judges its disk (decision 13).
+//! What a broker reports about itself, and how it judges its disk (`replication-timing.md`).
 
 use std::time::Duration;
 

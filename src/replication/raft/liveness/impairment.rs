@@ -1,4 +1,4 @@
-//! Decides which brokers run but cannot lead, and in which groups others replace them (decision 13).
+//! Decides which brokers run but cannot lead, and in which groups others replace them.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Judges the link to one peer by this broker's heartbeats and probes (decision 13).
+//! Judges the link to one peer by this broker's heartbeats and probes (`replication-timing.md`).
 
 use std::time::Duration;
 

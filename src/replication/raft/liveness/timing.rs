@@ -11,7 +11,7 @@ pub const LEASE: Duration = Duration::from_millis(330);
 /// How long a broker refuses to vote against the sender of a heartbeat, counted from its arrival.
 pub const PROMISE: Duration = Duration::from_millis(380);
 
-/// A failure timeout, from which the other timeouts between brokers follow (decision 13). The
+/// A failure timeout, from which the other timeouts between brokers follow. The
 /// constants above are those of the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timing {

@@ -1,4 +1,4 @@
-//! Samples the disk, probes links, and reports which brokers are degraded (decision 13).
+//! Samples the disk, probes links, and reports which brokers are degraded (`replication-timing.md`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

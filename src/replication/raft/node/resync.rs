@@ -1,7 +1,7 @@
 //! Brings a peer's replicas up to date after it has restarted or was unreachable.
 //!
 //! Groups that are awake get a Raft heartbeat at once. Hibernating groups are compared with the peer
-//! in bulk, and only those that differ are woken, at a limited rate (decision 19).
+//! in bulk, and only those that differ are woken, at a limited rate (`replication-timing.md`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

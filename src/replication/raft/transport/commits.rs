@@ -1,4 +1,4 @@
-//! Decides when a follower learns of new commits, and when it applies them (decision 18).
+//! Decides when a follower learns of new commits, and when it applies them (`replication-timing.md`).
 //!
 //! Unless consumers read from a follower, the leader delays commit notices and the follower
 //! applies records in batches. Other entries are never delayed, because brokers act on them.

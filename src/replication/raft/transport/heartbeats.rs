@@ -2,7 +2,7 @@
 //!
 //! openraft rejects proposals unless a majority has responded recently, and an idle group sends no
 //! requests. While the broker's own lease on the group holds, a majority of brokers has already
-//! confirmed the leader, so a round trip would add nothing (decision 18). Because of these local
+//! confirmed the leader, so a round trip would add nothing. Because of these local
 //! responses, openraft's `ReadIndex` must never be used to serve reads.
 
 use std::sync::Arc;

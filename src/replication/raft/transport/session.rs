@@ -201,7 +201,7 @@ where
         }
     }
 
-    /// Returns whether the event gives the Raft core nothing to commit or decide (decision 18).
+    /// Returns whether the event gives the Raft core nothing to commit or decide.
     fn can_core_wait(&self, event: &Event) -> bool {
         let Some(wakeups) = &self.route.wakeups else {
             return false;
