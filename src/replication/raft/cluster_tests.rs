@@ -599,3 +599,23 @@ async fn two_brokers_never_serve_reads_at_the_same_time() {
     cluster.group(leader).heartbeat().await;
     all_have(&cluster, &[1, 2, 3], next).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_only_voter_acknowledges_nothing_while_the_former_leader_has_a_lease() {
+    let cluster = Cluster::start(2, 1).await;
+    let before = cluster.elect(1).await;
+    let leader = cluster.group(1);
+    leader.add_learner(replica(2)).await.unwrap();
+    let (voters, at) = (BTreeSet::from([replica(2)]), leader.members().at);
+    leader.change_voters(voters, at).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(cluster.serving(), [(1, before)]);
+
+    cluster.cut(1, 2);
+    cluster.group(2).elect().await;
+    let leads = |it: &Cluster| it.group(2).term().is_some();
+    cluster.until("the only voter leads", leads).await;
+    let term = cluster.group(2).term().unwrap();
+    cluster.propose(2, term, "a record").await.unwrap();
+    assert!(!cluster.node(1).has_lease(ID), "its reads would be stale");
+}

@@ -150,6 +150,7 @@ impl CoreParts {
             .validate()
             .expect("the settings are constants");
         let store = self.store.with_applied(applier.last());
+        let store = store.with_node(&self.node, self.me);
         // Box the future so that its size does not inflate the callers' futures.
         let core = Box::pin(Raft::new(
             self.me,

@@ -272,8 +272,6 @@ impl Group {
                 let is_only_voter =
                     group.voters.iter().all(|voters| *voters == me) && !group.voters.is_empty();
                 if is_only_voter && !group.is_hibernating() {
-                    // A leader that this replica has just replaced as the voter may have a lease.
-                    group.parts.node.await_inherited_promises().await;
                     group.become_leader().await?;
                 }
                 Ok(group)

@@ -38,6 +38,7 @@ use crate::entries::{
     PreparedAppend, body_bytes, entry, is_lost, new_entry, prepare_append, stored_entry,
     summary_entry,
 };
+use crate::node::Node;
 use crate::settings::ENTRIES_PER_REQUEST;
 use crate::transport::read_budget;
 use crate::types::{
@@ -100,6 +101,8 @@ pub struct LogStore {
     applied: Option<RaftIndex>,
     pub(super) direct: Arc<DirectAppends>,
     wakeups: Option<Arc<CommitWakeups>>,
+    /// Set in the store of a Raft core, with the id of its replica.
+    node: Option<(Arc<Node>, ReplicaId)>,
 }
 
 impl LogStore {
@@ -110,6 +113,7 @@ impl LogStore {
             id: log.id(),
             direct: DirectAppends::new(Arc::clone(&log), Arc::clone(&flusher)),
             wakeups: None,
+            node: None,
             log,
             journal,
             flusher,
@@ -121,6 +125,13 @@ impl LogStore {
     pub(super) fn with_wakeups(self, wakeups: &Arc<CommitWakeups>) -> Self {
         Self {
             wakeups: Some(Arc::clone(wakeups)),
+            ..self
+        }
+    }
+
+    pub(super) fn with_node(self, node: &Arc<Node>, me: ReplicaId) -> Self {
+        Self {
+            node: Some((Arc::clone(node), me)),
             ..self
         }
     }
@@ -738,6 +749,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.direct.before_change()?;
         if let Some(wakeups) = &self.wakeups {
             wakeups.acks.record_vote(Term(vote.leader_id.term));
+        }
+        if let Some((node, me)) = &self.node
+            && vote.committed
+            && vote.leader_id.voted_for == *me
+        {
+            // The core appends nothing as the leader before this vote is saved.
+            let term = Term(vote.leader_id.term);
+            node.await_promises(self.id, term).await;
         }
         if self.flusher.flaws.has(Flaw::VoteNotStored) && self.id != PartitionId::CONTROLLER {
             return Ok(());

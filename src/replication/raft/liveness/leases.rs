@@ -47,6 +47,8 @@ struct Replica {
     voters: Voters,
     /// The votes that the replica's core may not report yet.
     votes: Vec<Vote>,
+    /// The highest term in which its vote for itself was recorded.
+    campaigned: Term,
 }
 
 impl Replica {
@@ -144,6 +146,12 @@ impl Leases {
         true
     }
 
+    /// Returns whether the replica's campaign in `term` was recorded.
+    pub(super) fn has_campaigned(&self, group: PartitionId, term: Term) -> bool {
+        let replica = self.replicas.get(&group);
+        replica.is_some_and(|it| it.campaigned >= term)
+    }
+
     pub(super) const fn claims(&self) -> &Claims {
         &self.claims
     }
@@ -184,6 +192,7 @@ impl Leases {
             Replica {
                 voters,
                 votes: Vec::new(),
+                campaigned: Term(0),
             },
         );
         if let Some(term) = voted {
@@ -217,9 +226,13 @@ impl Leases {
 
     /// Records a vote before the replica's core can cast it, and returns whether it is new.
     pub(super) fn record_vote(&mut self, group: PartitionId, vote: Vote) -> bool {
+        let is_own = vote.candidate == self.me;
         let Some(replica) = self.replica_mut(group) else {
             return false;
         };
+        if is_own {
+            replica.campaigned = replica.campaigned.max(vote.term);
+        }
         let is_new = !replica.votes.contains(&vote);
         if is_new {
             // Most replicas never record a second one.

@@ -92,6 +92,21 @@ impl Liveness {
         self.after_vote(group, is_new);
     }
 
+    /// Records that the local replica has won the election in `term`. Returns `false` if it has
+    /// asked for no vote, so that its campaign was not checked against this broker's promises.
+    pub(crate) fn record_election(&mut self, group: PartitionId, term: Term) -> bool {
+        let was_checked = self.leases.has_campaigned(group, term);
+        if !was_checked {
+            self.vote(group, self.me, term);
+        }
+        was_checked
+    }
+
+    /// Returns when this broker's promises on a group end.
+    pub(crate) fn promises_end(&self, group: PartitionId) -> Duration {
+        self.leases.promises().end(group)
+    }
+
     fn after_vote(&mut self, group: PartitionId, is_new: bool) {
         if is_new {
             self.await_vote(group);

@@ -1,11 +1,16 @@
 //! Checks every vote against the failure detector, because this broker has promised current leaders
 //! not to vote against them.
 
+use std::time::Duration;
+
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, PartitionId, ReplicaId, Term};
 
 use super::state::Node;
 use crate::transport::groups::{ReplicaHandle, VoteKind, VotePolicy};
+
+/// In a leadership transfer, the leader's withdrawal ends the promise within milliseconds.
+const PROMISE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Node {
     /// Returns the term of the local replica's current leader, which may be the replica itself, if
@@ -22,11 +27,21 @@ impl Node {
         is_over.then_some(standing.term)
     }
 
-    /// Waits until the promises that this broker's previous process may have made have ended.
-    pub(crate) async fn await_inherited_promises(&self) {
-        let (ends, now) = (self.liveness().inherited_promises_end(), self.now());
-        if self.has_peers() && now < ends {
-            tokio::time::sleep(ends - now).await;
+    /// Waits until the local replica may act on having won the election in `term`.
+    ///
+    /// An only voter wins without a vote request, so [`VotePolicy`] never sees its campaign. The
+    /// former leader may still have a lease, which rests on this broker's promise alone.
+    pub(crate) async fn await_promises(&self, group: PartitionId, term: Term) {
+        if !self.has_peers() || self.liveness().record_election(group, term) {
+            return;
+        }
+        loop {
+            let end = self.read_liveness().promises_end(group);
+            let left = end.saturating_sub(self.now());
+            if left.is_zero() {
+                return;
+            }
+            tokio::time::sleep(left.min(PROMISE_POLL_INTERVAL)).await;
         }
     }
 }

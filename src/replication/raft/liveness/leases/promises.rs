@@ -94,6 +94,12 @@ impl Promises {
             .any(|(leader, end)| leader != candidate && now < end)
     }
 
+    /// Returns when all promises on a group end, including those of the previous process.
+    pub(in crate::liveness) fn end(&self, group: PartitionId) -> Duration {
+        let ends = self.for_group(group).map(|(_, end)| end);
+        ends.fold(self.inherited_until, Duration::max)
+    }
+
     pub(super) fn add_peer(&mut self, broker: BrokerId) {
         self.by_leader.entry(broker).or_default();
     }
