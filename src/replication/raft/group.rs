@@ -199,7 +199,7 @@ fn must_renew_lease(metrics: &Metrics) -> bool {
 pub struct Group {
     id: PartitionId,
     me: ReplicaId,
-    core: Arc<Core>,
+    pub(super) core: Arc<Core>,
     parts: Arc<CoreParts>,
     log: Arc<Log>,
     flusher: Arc<LogFlusher>,

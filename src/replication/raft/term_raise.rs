@@ -5,9 +5,9 @@ use std::sync::Arc;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use ottla_base::ids::{Incarnation, LogId, PartitionId, RaftIndex, ReplicaId, Term};
 
-use crate::core::{Core, Stopped, led_term};
+use crate::core::{Core, Raft, Stopped, led_term};
 use crate::node::Node;
-use crate::types::{RaftVote, raft_log_id};
+use crate::types::{RaftVote, log_id, raft_log_id};
 
 /// Does nothing unless `me` leads in a term below `floor`.
 pub(super) async fn run(
@@ -18,14 +18,21 @@ pub(super) async fn run(
     floor: Term,
 ) -> Result<(), Stopped> {
     let raft = core.awake().await?;
-    if core
-        .metrics(|it| led_term(it, me))
-        .is_none_or(|term| term >= floor)
-    {
+    let term = core.metrics(|it| led_term(it, me));
+    let Some(term) = term.filter(|term| *term < floor) else {
         return Ok(());
-    }
+    };
     node.withdraw(group);
+    raise(&raft, me, term, floor).await
+}
 
+/// Campaigns above `floor`. `me` has withdrawn its claim in `term`, but may have been deposed since.
+pub(super) async fn raise(
+    raft: &Raft,
+    me: ReplicaId,
+    term: Term,
+    floor: Term,
+) -> Result<(), Stopped> {
     // No replica has this incarnation, so the vote elects nobody and breaks no promise.
     let nobody = ReplicaId {
         incarnation: Incarnation(u64::MAX),
@@ -40,7 +47,16 @@ pub(super) async fn run(
         })),
         leadership_transfer: true,
     };
-    raft.vote(request).await.map_err(|_| Stopped::Stopped)?;
+    let response = raft.vote(request).await.map_err(|_| Stopped::Stopped)?;
+
+    // A later leader has a lease only once its first entry is committed. Without that entry, this
+    // replica cannot win. With it, the promises to that leader apply, as in an ordinary election.
+    if response
+        .last_log_id
+        .is_some_and(|id| log_id(&id).term > term)
+    {
+        return Ok(());
+    }
 
     // As after any transfer, the followers need not wait for the withdrawn lease to expire.
     let transfer = TransferLeaderRequest::new(vote, me, None);

@@ -1,8 +1,11 @@
 //! Tests skipping terms, with one broker and with three.
 
+use std::time::Duration;
+
 use ottla_base::ids::Term;
 
-use crate::cluster_kit::Cluster;
+use crate::cluster_kit::{Cluster, replica};
+use crate::term_raise::raise;
 
 const FLOOR: Term = Term(5_000);
 
@@ -48,4 +51,23 @@ async fn an_isolated_leader_that_skips_terms_overwrites_nothing() {
     let (leader, term) = serving_above_floor(&cluster).await;
     cluster.propose(leader, term, "new").await.unwrap();
     assert_eq!(cluster.group(leader).log().state().log_end_offset.0, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_was_just_deposed_does_not_override_its_successors_lease() {
+    let cluster = Cluster::start(3, 3).await;
+    let before = cluster.elect(1).await;
+    let term = cluster.elect(2).await;
+    cluster.propose(2, term, "a record").await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    cluster.cut(2, 1);
+    cluster.cut(2, 3);
+
+    let raft = cluster.group(1).core.awake().await.unwrap();
+    raise(&raft, replica(1), before, FLOOR).await.unwrap();
+    let is_raised = |it: &Cluster| it.serving().iter().any(|(_, term)| *term > FLOOR);
+    cluster
+        .until("a leader serves above the floor", is_raised)
+        .await;
+    assert_eq!(cluster.serving().len(), 1, "{:?}", cluster.serving());
 }

@@ -600,7 +600,8 @@ async fn step_membership(
     }
 
     let mut surplus: BTreeSet<ReplicaId> = members.learners.difference(goal.all).copied().collect();
-    // A leader cannot remove itself, so leave that to the next leader.
+    // Leave the leader's removal to the next one. openraft would transfer the leadership of a removed
+    // leader while it still has its lease.
     surplus.remove(&group.me());
     if surplus.is_empty() {
         Ok(())
