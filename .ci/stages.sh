@@ -42,6 +42,15 @@ stage() {
   return "$code"
 }
 
+# Keeps a command's output for the evidence. In a lane, all output is kept anyway.
+keep_output() {
+  if [ -n "$lane_output" ]; then
+    "$@"
+  else
+    "$@" 2>&1 | tee "$STAGE_EVIDENCE/output"
+  fi
+}
+
 # `print_evidence STAGE EVENT` prints in one piece, because lanes share the output.
 print_evidence() {
   local report repeat=$0
@@ -144,11 +153,11 @@ stage_report() {
     printf '\nThe lane %s did not finish.\n' "$lane"
     [ "$code" -ne 0 ] || code=1
   done
-  # Last, because CI may keep only the end of the output.
-  [ ! -f "$stage_dir/evidence" ] || cat "$stage_dir/evidence"
   printf '\n%8s %8s %8s  %s\n' start elapsed CPU stage
   [ ! -f "$stage_dir/times" ] || sort -n -s "$stage_dir/times"
   printf '%6d s in total: %s\n' "$SECONDS" "$([ "$code" -eq 0 ] && echo passed || echo FAILED)"
+  # Last, because CI may keep only the end of the output.
+  [ ! -f "$stage_dir/evidence" ] || cat "$stage_dir/evidence"
   [[ $code -eq 0 || -z ${failure_hint:-} ]] || echo "$failure_hint"
   rm -rf "$stage_dir"
   exit "$code"

@@ -12,6 +12,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -26,6 +27,9 @@ PROC = Path("/proc")
 REPORT_LINES, LOG_LINES, THREAD_LINES, PROCESS_LINES, STACK_FRAMES = 300, 20, 40, 20, 6
 LINE_CHARACTERS, TAIL_BYTES = 400, 1 << 16
 TIMEOUT_SECONDS = 60
+# The start and the end of what `cargo test` and tests/simulation/run print about a failed test.
+FAILED_TEST = re.compile(r"^(?:---- .* stdout ----|-- tests/simulation/run .*)$", re.MULTILINE)
+FAILED_TEST_END = re.compile(rf"{FAILED_TEST.pattern}|^failures:$", re.MULTILINE)
 
 Period = tuple[float, float]
 
@@ -62,13 +66,17 @@ def timestamp(seconds: float) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))
 
 
+def both_ends(lines: list[str]) -> list[str]:
+    if len(lines) <= 2 * LOG_LINES:
+        return lines
+    return [*lines[:LOG_LINES], f"({len(lines) - 2 * LOG_LINES} lines omitted)", *lines[-LOG_LINES:]]
+
+
 def lines_during(log: Path, period: Period) -> list[str]:
     """Keeps the first and the last lines, which show how a pause began and ended."""
     first, last = timestamp(period[0] - 1), timestamp(period[1] + 1)
     lines = [line for line in read(log).splitlines() if first <= line[: len(first)] <= last]
-    if len(lines) > 2 * LOG_LINES:
-        lines[LOG_LINES:-LOG_LINES] = [f"({len(lines) - 2 * LOG_LINES} lines omitted)"]
-    return [f"(from {first} to {last})", *lines]
+    return [f"(from {first} to {last})", *both_ends(lines)]
 
 
 def printable(line: str) -> str:
@@ -234,6 +242,15 @@ def describe_process(pid: int, task: Task) -> str:
     return f"{task.state} {pid} {task.cpu_seconds:.2f}s {command}"
 
 
+def describe_failed_test(output: str) -> str:
+    """Repeats the first failed test's output, which has its panic and the logs of its brokers."""
+    if not (start := FAILED_TEST.search(output)):
+        return ""
+    end = FAILED_TEST_END.search(output, start.end())
+    lines = [line for line in output[start.end() : end and end.start()].splitlines() if line]
+    return block(f"the first failed test: {start[0].strip('- ')}", [], both_ends(lines))
+
+
 def report() -> None:
     tree = process_tree(int(read(DIRECTORY / "pid") or 0))
     running, exited = find_brokers(tree)
@@ -251,6 +268,7 @@ def report() -> None:
         print(blocks.pop(0))
     if blocks:
         print(f"-- {len(blocks)} more descriptions of brokers are omitted")
+    print(describe_failed_test(read(DIRECTORY / "output")), end="")
 
 
 if __name__ == "__main__":
