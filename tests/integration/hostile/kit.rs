@@ -35,6 +35,13 @@ impl Broker {
         Self(Process::start(&[&SETTINGS[..], settings].concat()))
     }
 
+    /// Starts a broker whose anonymous memory is only what it uses.
+    pub fn start_without_retained_memory(settings: &[(&str, &str)]) -> Self {
+        Self(Process::start_without_retained_memory(
+            &[&SETTINGS[..], settings].concat(),
+        ))
+    }
+
     /// Starts a broker with a hard limit of `limit` open files.
     pub fn start_with_descriptors(limit: u32, settings: &[(&str, &str)]) -> Self {
         Self(Process::start_with_descriptors(

@@ -22,6 +22,8 @@ use crate::support::connection::{Connection, Reply};
 const MIB: usize = 1 << 20;
 /// The allowance for memory that the allocator retains beyond what is in use.
 const ROOM: usize = 24 * MIB;
+/// The allowance for connections and threads, if the allocator retains nothing.
+const OVERHEAD: usize = 8 * MIB;
 const PRODUCE: i16 = 0;
 const METADATA: i16 = 3;
 
@@ -41,8 +43,25 @@ fn raise_descriptor_limit() {
 
 /// Starts and warms up a broker with these limits. Also returns its baseline memory usage.
 fn start(in_flight: usize, request: usize) -> (Broker, HonestClient, usize) {
+    start_with(Broker::start, in_flight, request)
+}
+
+/// For bounds near the limits: the freed pages that the allocator retains vary by more than a
+/// request from run to run.
+fn start_without_retained_memory(
+    in_flight: usize,
+    request: usize,
+) -> (Broker, HonestClient, usize) {
+    start_with(Broker::start_without_retained_memory, in_flight, request)
+}
+
+fn start_with(
+    launch: fn(&[(&str, &str)]) -> Broker,
+    in_flight: usize,
+    request: usize,
+) -> (Broker, HonestClient, usize) {
     let (in_flight, request) = (in_flight.to_string(), request.to_string());
-    let broker = Broker::start(&[
+    let broker = launch(&[
         ("LIMITS_IN_FLIGHT_BYTES", &in_flight),
         ("LIMITS_REQUEST_BYTES", &request),
     ]);
@@ -89,7 +108,7 @@ fn announced_but_unsent_frames_use_little_memory_and_do_not_block_other_clients(
 
 #[test]
 fn partial_frames_stay_within_the_memory_limit_and_are_evicted_for_other_clients() {
-    let (broker, beside, before) = start(16 * MIB, 8 * MIB);
+    let (broker, beside, before) = start_without_retained_memory(16 * MIB, 8 * MIB);
     let mut peers: Vec<Connection> = (0..40).map(|_| broker.peer()).collect();
     let part = [
         frame_start(i32::try_from(8 * MIB).unwrap(), PRODUCE, 9),
@@ -104,7 +123,7 @@ fn partial_frames_stay_within_the_memory_limit_and_are_evicted_for_other_clients
         peer.send(&part);
     }
     beside.assert_progress(20);
-    assert_taken(&broker, before, (16 + 8) * MIB + ROOM);
+    assert_taken(&broker, before, (16 + 8) * MIB + OVERHEAD);
     broker.wait_for_line(&["closed a connection", "memory"]);
     beside.finish();
 }
@@ -131,7 +150,7 @@ fn large(bytes: usize) -> Vec<u8> {
 
 #[test]
 fn large_requests_that_compete_for_the_memory_budget_all_get_a_response() {
-    let (broker, beside, before) = start(8 * MIB, 8 * MIB);
+    let (broker, beside, before) = start_without_retained_memory(8 * MIB, 8 * MIB);
     let frame = large(8 * MIB - 1000);
     std::thread::scope(|scope| {
         for _ in 0..12 {
@@ -142,11 +161,11 @@ fn large_requests_that_compete_for_the_memory_budget_all_get_a_response() {
                         matches!(peer.send(&frame).receive(), Reply::Frame(_)),
                         "answered"
                     );
+                    assert_taken(&broker, before, (8 + 8) * MIB + OVERHEAD);
                 }
             });
         }
     });
-    assert_taken(&broker, before, (8 + 8) * MIB + ROOM);
     beside.assert_progress(5);
     beside.finish();
 }

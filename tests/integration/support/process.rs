@@ -34,27 +34,30 @@ impl Process {
     /// Starts a broker on a free port, without HTTP ports, and with these settings, like
     /// `LIMITS_CONNECTIONS`.
     pub fn start(settings: &[(&str, &str)]) -> Self {
-        Self::launch(None, None, settings)
+        Self::launch(None, None, variables(settings))
+    }
+
+    /// Starts a broker whose allocator returns freed pages at once, instead of within ten seconds.
+    pub fn start_without_retained_memory(settings: &[(&str, &str)]) -> Self {
+        let mut variables = variables(settings);
+        variables.push(("_RJEM_MALLOC_CONF".into(), "dirty_decay_ms:0".into()));
+        Self::launch(None, None, variables)
     }
 
     /// Starts a broker on a copy of a data directory.
     pub fn start_on_copy(data: &Path, settings: &[(&str, &str)]) -> Self {
-        Self::launch(None, Some(data), settings)
+        Self::launch(None, Some(data), variables(settings))
     }
 
     /// Starts a broker with a hard limit of `limit` open files.
     pub fn start_with_descriptors(limit: u32, settings: &[(&str, &str)]) -> Self {
-        Self::launch(Some(limit), None, settings)
+        Self::launch(Some(limit), None, variables(settings))
     }
 
-    fn launch(descriptors: Option<u32>, data: Option<&Path>, settings: &[(&str, &str)]) -> Self {
-        let settings = settings
-            .iter()
-            .map(|(key, value)| (format!("OTTLA_{key}"), (*value).to_owned()))
-            .collect();
+    fn launch(descriptors: Option<u32>, data: Option<&Path>, variables: Variables) -> Self {
         let launch = Launch {
             descriptors,
-            settings,
+            variables,
             data: tempfile::tempdir().unwrap(),
         };
         if let Some(data) = data {
@@ -180,10 +183,19 @@ struct Log {
     coming: Receiver<String>,
 }
 
+type Variables = Vec<(String, String)>;
+
+fn variables(settings: &[(&str, &str)]) -> Variables {
+    settings
+        .iter()
+        .map(|(key, value)| (format!("OTTLA_{key}"), (*value).to_owned()))
+        .collect()
+}
+
 /// The launch settings, reused on every restart.
 struct Launch {
     descriptors: Option<u32>,
-    settings: Vec<(String, String)>,
+    variables: Variables,
     data: TempDir,
 }
 
@@ -214,7 +226,7 @@ impl Launch {
             .env("OTTLA_ADMIN_LISTEN", "")
             .env("OTTLA_REGISTRY_LISTEN", "")
             .env("OTTLA_GATEWAY_LISTEN", "")
-            .envs(self.settings.iter().cloned());
+            .envs(self.variables.iter().cloned());
         command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
