@@ -217,10 +217,7 @@ impl Leases {
         let breaks_promise = now < self.promises.inherited_until()
             || self.promises.forbids(group, vote.candidate, now)
             || (vote.candidate != self.me && self.holds(group, now));
-        assert!(
-            !breaks_promise || self.voters(group).is_alone(self.me),
-            "vote-despite-promise: {vote:?} in {group}"
-        );
+        assert!(!breaks_promise, "vote-despite-promise: {vote:?} in {group}");
         self.record_vote(group, vote)
     }
 

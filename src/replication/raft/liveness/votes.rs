@@ -36,6 +36,12 @@ impl Liveness {
         self.leases.voters(group).is_alone(self.me)
     }
 
+    /// Returns whether the local replica may campaign now. An only voter asks for no vote, and
+    /// waits for its promises after it has won.
+    pub(crate) fn can_campaign(&self, group: PartitionId, now: Duration) -> bool {
+        self.is_only_voter(group) || self.refuses(group, self.me, now).is_none()
+    }
+
     /// Returns the reason why `candidate` cannot get a vote now, if there is one.
     #[must_use]
     pub fn refuses(
@@ -46,9 +52,6 @@ impl Liveness {
     ) -> Option<&'static str> {
         if !self.groups.contains_key(&group) {
             return Some("the group is not open on this broker");
-        }
-        if self.is_only_voter(group) {
-            return None;
         }
         if now < self.inherited_promises_end() {
             return Some(

@@ -367,3 +367,20 @@ fn a_later_voter_leaves_a_backlog_to_the_provisional_leader() {
     cluster.run(BACKLOG_DELAY, &[0, 1, 2]);
     assert_ne!(cluster.elections().len(), 0);
 }
+
+#[test]
+fn an_only_voter_keeps_its_promise_when_voters_are_being_added() {
+    let mut cluster = TestCluster::new();
+    for broker in &mut cluster.brokers {
+        broker.open(group(1), vec![[BrokerId(2)].into()], Vec::new(), None);
+    }
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.run(ms(1000), &[0, 1, 2]);
+    assert!(cluster.brokers[0].has_lease(group(1), cluster.now));
+
+    // An entry that broker 2 has not applied may have made broker 3 a voter.
+    for candidate in [2, 3].map(BrokerId) {
+        let refusal = cluster.brokers[1].refuses(group(1), candidate, cluster.now);
+        assert!(refusal.is_some(), "candidate {candidate}");
+    }
+}

@@ -56,9 +56,7 @@ impl Node {
     /// Returns whether the local replica may campaign, which it may not during a promise.
     #[must_use]
     pub fn can_campaign(&self, group: PartitionId) -> bool {
-        self.liveness()
-            .refuses(group, self.me, self.now())
-            .is_none()
+        self.liveness().can_campaign(group, self.now())
     }
 
     /// Returns whether a group's leader has just died.
