@@ -113,6 +113,12 @@ pub struct ApplierConfig {
     pub flaws: Flaws,
 }
 
+/// The last entry and the voters that a group was opened with.
+struct Opened {
+    last: Option<LogId>,
+    voters: Vec<BTreeSet<ReplicaId>>,
+}
+
 /// The state machine of one group.
 pub struct Applier {
     /// The cached result of [`SharedMachine::reads_records`], to avoid a call per entry.
@@ -127,6 +133,7 @@ pub struct Applier {
     blank_term: Option<Term>,
     /// Shared with the metrics of a hibernating replica.
     membership: Arc<RaftStoredMembership>,
+    opened: Option<Box<Opened>>,
     /// The index of the last captured checkpoint. `since_checkpoint` counts the bytes applied after
     /// it.
     last_checkpoint: Option<RaftIndex>,
@@ -157,6 +164,7 @@ impl Drop for Applier {
             membership: Arc::clone(&self.membership),
             replay_bytes: Arc::clone(&self.replay_bytes),
             unflushed: std::mem::take(&mut self.unflushed),
+            opened: self.opened.take(),
             ahead: VecDeque::new(),
             heir: None,
             ..*self
@@ -184,6 +192,7 @@ impl Applier {
             next_offset: checkpoint.map_or(Offset(0), |d| d.next_offset),
             blank_term: None,
             membership: Arc::new(membership),
+            opened: None,
             last_checkpoint: checkpoint.map(|d| d.id.index),
             since_checkpoint: 0,
             replay_bytes: config.replay_bytes,
@@ -220,6 +229,22 @@ impl Applier {
     pub(super) fn begin_term(&mut self, term: Term) {
         self.blank_term = Some(term);
         self.publish(&mut Vec::new());
+    }
+
+    /// Notes the voters that the group is opened with, whose entry may be uncommitted.
+    pub(super) fn open_with(&mut self, voters: &[BTreeSet<ReplicaId>]) {
+        let (last, voters) = (self.log.state().last, voters.to_vec());
+        self.opened = Some(Box::new(Opened { last, voters }));
+    }
+
+    /// Reports the applied voters if a later leader, whose first entry is `first`, has truncated
+    /// those of [`Self::open_with`]. This precedes any claim, so no lease rests on them.
+    fn correct_voters(&mut self, first: LogId) {
+        let voters = self.membership.membership().get_joint_config();
+        let opened = self.opened.take_if(|it| it.last < Some(first));
+        if opened.is_some_and(|it| it.voters != *voters) {
+            self.observer.voters(voters);
+        }
     }
 
     pub(super) fn report_wakeup(&self) {
@@ -266,6 +291,7 @@ impl Applier {
             EntryPayload::Blank => {
                 self.apply_to_machine(id, Payload::Blank)?;
                 self.blank_term = Some(id.term);
+                self.correct_voters(id);
             }
             EntryPayload::Membership(membership) => {
                 self.observer.voters(membership.get_joint_config());

@@ -619,3 +619,31 @@ async fn an_only_voter_acknowledges_nothing_while_the_former_leader_has_a_lease(
     cluster.propose(2, term, "a record").await.unwrap();
     assert!(!cluster.node(1).has_lease(ID), "its reads would be stale");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_truncated_membership_from_before_a_restart_does_not_decide_the_lease() {
+    let mut cluster = Cluster::start(3, 3).await;
+    let term = cluster.elect(1).await;
+    produce(&cluster, 1, term, 0..1).await;
+    cluster.cut(1, 2);
+    cluster.cut(1, 3);
+    let (leader, before) = (cluster.group(1), cluster.entries(1).len());
+    let change = leader.change_voters([replica(1), replica(2)].into(), leader.members().at);
+    tokio::select! {
+        biased;
+        changed = change => panic!("committed without a majority: {changed:?}"),
+        () = cluster.until("it is appended", |it| it.entries(1).len() > before) => {}
+    }
+    // Otherwise the first membership would be applied again after the restart.
+    cluster.sync_journal(1).await;
+    cluster.kill(1).await;
+    cluster.boot(1).await;
+    assert_eq!(cluster.group(1).voters().len(), 2, "joint consensus");
+
+    cluster.elected().await;
+    cluster.heal();
+    let term = cluster.elect(1).await;
+    cluster.cut(1, 2);
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(cluster.serving(), [(1, term)], "1 and 3 are a majority");
+}

@@ -381,9 +381,12 @@ impl Group {
                 log.shrink();
                 Core::hibernating(&parts, applier, metrics).await
             }
-            None => Core::start(&parts, applier, flaws.has(Flaw::LeaderRestored))
-                .await
-                .map_err(|error| StartError::Core(error.to_string()))?,
+            None => {
+                applier.open_with(&voters);
+                Core::start(&parts, applier, flaws.has(Flaw::LeaderRestored))
+                    .await
+                    .map_err(|error| StartError::Core(error.to_string()))?
+            }
         };
         Ok(Self {
             id,
