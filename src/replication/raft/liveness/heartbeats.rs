@@ -302,9 +302,9 @@ impl Liveness {
         };
         let peer = &self.peers[&from];
         let is_other = peer.boot.is_some_and(|known| known != boot);
-        // The response may be from an earlier process whose own heartbeats never arrived.
+        // Only a response to a later heartbeat proves that its process outlived the known one.
         let is_late = is_other && peer.booted.is_some_and(|booted| ack.sent <= booted);
-        if broker != from || peer.is_past_boot(boot) || is_late {
+        if broker != from || is_late {
             return false;
         }
         if is_other {

@@ -98,9 +98,11 @@ impl Peer {
     }
 
     /// Records a boot id that came from the peer itself. Boot ids are unordered, so only direct
-    /// contact with both shows which one is older.
+    /// contact with both shows which one is older. A late first heartbeat can reverse that order,
+    /// until the live process responds.
     pub(super) fn record_direct_boot(&mut self, boot: u64) {
         if let Some(past) = self.direct_boot.replace(boot).filter(|it| *it != boot) {
+            self.past_boots.retain(|it| *it != boot);
             if self.past_boots.len() == PAST_BOOTS_MAX {
                 self.past_boots.pop_front();
             }

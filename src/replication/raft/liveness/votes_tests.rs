@@ -62,10 +62,6 @@ fn a_response_from_a_restarted_leader_drops_its_claims_and_stale_responses_are_i
         "the claim of the previous process should be dropped"
     );
     // A late response from the previous process is ignored. The new one's heartbeats are accepted.
-    let late = Ack {
-        sent: cluster.now + ms(250),
-        ..late
-    };
     assert_eq!(
         cluster.brokers[1].acked(BrokerId(1), late.clone(), cluster.now),
         Reached::default()
@@ -383,4 +379,20 @@ fn an_only_voter_keeps_its_promise_when_voters_are_being_added() {
         let refusal = cluster.brokers[1].refuses(group(1), candidate, cluster.now);
         assert!(refusal.is_some(), "candidate {candidate}");
     }
+}
+
+#[test]
+fn the_late_first_heartbeat_of_a_dead_process_does_not_lock_its_successor_out() {
+    let mut cluster = TestCluster::new();
+    let late = cluster.brokers[0].beat(BrokerId(2), cluster.now);
+    cluster.brokers[0] = cluster.boot_broker(0, 2);
+    cluster.open(group(1));
+    cluster.brokers[0].claim(group(1), Term(4));
+    cluster.run(ms(1000), &[0, 1]);
+
+    cluster.brokers[1].heard(BrokerId(1), late, cluster.now, |_| NOT_VOTED);
+    cluster.run(ms(1000), &[0, 1]);
+    let leader = cluster.brokers[1].leader(group(1));
+    assert_eq!(leader, Some((BrokerId(1), Term(4))));
+    assert!(cluster.brokers[0].has_lease(group(1), cluster.now));
 }
