@@ -185,10 +185,12 @@ fn a_previously_busy_connection_uses_little_memory_when_idle() {
     // The broker frees the buffers of idle connections, and the allocator returns that memory a
     // while later.
     let until = Instant::now() + PATIENCE;
-    while broker.anonymous_bytes().saturating_sub(before) > ROOM && Instant::now() < until {
+    while broker.anonymous_bytes().saturating_sub(before) > ROOM {
+        if Instant::now() >= until {
+            assert_taken(&broker, before, ROOM);
+        }
         beside.assert_progress(5);
     }
-    assert_taken(&broker, before, ROOM);
     beside.finish();
 }
 
