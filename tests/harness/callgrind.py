@@ -28,7 +28,9 @@ def prefix(home: Path) -> tuple[str, ...]:
     files = (f"--callgrind-out-file={home}/callgrind.%p", f"--vgdb-prefix={home}/vgdb")
     # Valgrind runs one thread at a time. Without fair scheduling, a busy thread starves the heartbeats.
     options = ("--tool=callgrind", "--quiet", "--compress-strings=no", "--fair-sched=yes")
-    return (programs.apt("valgrind", "valgrind"), *options, *files)
+    source, wrapper = Path(__file__).with_name("hide_auxv.c"), home.resolve() / "hide_auxv"
+    programs.loud("cc", "-O2", "-o", str(wrapper), str(source))
+    return (str(wrapper), programs.apt("valgrind", "valgrind"), *options, *files)
 
 
 def slow_clock(home: Path, slowdown: int) -> tuple[str, ...]:
