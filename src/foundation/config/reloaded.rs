@@ -60,12 +60,20 @@ impl<T> Reloaded<T> {
     /// Reloads the files and returns `false` if they cannot be used. Performs blocking I/O and must
     /// not be called concurrently.
     pub fn reload(&self) -> bool {
+        self.reload_if(|_, _| Ok(()))
+    }
+
+    /// Like [`Reloaded::reload`], but `check` can refuse to replace the current value, its first
+    /// argument, with a new one. Every later reload asks again.
+    pub fn reload_if(&self, check: impl FnOnce(&T, &T) -> Result<(), String>) -> bool {
         let read = read_all(&self.paths).and_then(|files| {
             let is_same = self.state.lock().files == files;
             if is_same {
                 Ok(None)
             } else {
-                Ok(Some(((self.parse)(&files)?, files)))
+                let value = (self.parse)(&files)?;
+                check(&self.get(), &value)?;
+                Ok(Some((value, files)))
             }
         });
         let failure = read.as_ref().err().cloned();

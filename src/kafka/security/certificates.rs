@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -121,6 +122,7 @@ pub(super) struct Certificates {
     pub(super) path: PathBuf,
     /// The earliest expiry in the chain, in seconds since the Unix epoch.
     pub(super) expiry: i64,
+    validity: RangeInclusive<i64>,
 }
 
 struct MutualTlsConfigs {
@@ -150,6 +152,7 @@ impl Certificates {
                 mutual: None,
                 path,
                 expiry: identity.expiry(&[]),
+                validity: identity.validity(),
             });
         };
 
@@ -187,7 +190,20 @@ impl Certificates {
             mutual: Some(mutual),
             path,
             expiry: identity.expiry(&listed),
+            validity: identity.validity(),
         })
+    }
+
+    /// Refuses to give up a certificate that clients accept at `now` for one that they must refuse.
+    pub(super) fn check_successor(&self, next: &Self, now: i64) -> Result<(), String> {
+        if next.validity.contains(&now) || !self.validity.contains(&now) {
+            return Ok(());
+        }
+        let why = match now < *next.validity.start() {
+            true => "is not valid yet",
+            false => "has expired",
+        };
+        Err(format!("the certificate in {} {why}", next.path.display()))
     }
 
     /// Returns the TLS configuration for accepting a client connection. Fails if clients must be

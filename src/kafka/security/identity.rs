@@ -1,5 +1,6 @@
 //! The certificate chain and the private key that this process presents in a TLS handshake.
 
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -69,6 +70,21 @@ impl Identity {
 
     pub(super) fn resolver(&self) -> Arc<SingleCertAndKey> {
         Arc::new(Arc::clone(&self.0).into())
+    }
+
+    /// Returns when the leaf and its presented issuer are valid, in seconds since the Unix epoch.
+    /// Clients need not follow the rest of the chain, which may end in an expired cross-signature.
+    pub(super) fn validity(&self) -> RangeInclusive<i64> {
+        let all: Vec<_> = self
+            .chain()
+            .iter()
+            .filter_map(|der| x509::parse(der))
+            .collect();
+        let needed = path(0, &all).into_iter().take(2).map(|at| &all[at]);
+        needed.fold(i64::MIN..=i64::MAX, |valid, it| {
+            let from = it.validity().not_before.timestamp();
+            from.max(*valid.start())..=x509::expiry(it).min(*valid.end())
+        })
     }
 
     /// Returns the earliest expiry time on the path from the leaf to its root. The path may include

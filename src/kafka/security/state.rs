@@ -281,7 +281,10 @@ impl Security {
             self.tokens.as_ref().map(TokenIssuer::reload),
             self.collector.as_deref().map(Collector::reload),
         ];
-        let certificates = self.certificates.all().map(|it| Some(it.reload()));
+        let now = self.clock.now().0 / 1000;
+        let certificates = self.certificates.all();
+        let certificates =
+            certificates.map(|it| Some(it.reload_if(|old, new| old.check_successor(new, now))));
         reloaded
             .into_iter()
             .chain(certificates)

@@ -317,6 +317,18 @@ fn rotated_credentials_are_reloaded_without_disconnects_and_invalid_ones_are_ign
 }
 
 #[test]
+fn a_certificate_outside_its_dates_does_not_replace_a_valid_one() {
+    let site = Site::new();
+    let broker = site.server(&[SASL_SSL]);
+    for (valid, unusable) in [(-2..-1, 1), (-1..1, 0), (1..2, 1)] {
+        site.install(&site.broker_certificate(days(valid)));
+        let gauge = format!("security_files_unusable {unusable}");
+        until(&gauge, || broker.metrics().contains(&gauge).then_some(()));
+        assert!(through_tls(broker.address(), site.trusting(None), HOST).is_ok());
+    }
+}
+
+#[test]
 fn records_fetched_over_tls_match_the_produced_records_byte_for_byte() {
     let site = Site::new();
     let broker = site.server(&[SASL_SSL]);
