@@ -25,9 +25,9 @@ const fn key(
     Key { section, name, set }
 }
 
-/// A cap on the number of keys, to keep the configuration manageable: 72 general keys, 44
+/// A cap on the number of keys, to keep the configuration manageable: 72 general keys, 45
 /// security keys and 17 keys for the object store.
-const KEYS_MAX: usize = 72 + 44 + 17;
+const KEYS_MAX: usize = 72 + 45 + 17;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// The largest possible request frame, whose length field is a signed 32-bit integer.
@@ -463,6 +463,9 @@ pub(crate) const KEYS: &[Key] = &[
     }),
     key("oauth", "audience", |c, v| {
         v.list().map(|all| c.oauth.audience = all)
+    }),
+    key("oauth", "audience_claim", |c, v| {
+        v.text().map(|claim| c.oauth.audience_claim = claim)
     }),
     key("oauth", "principal_claim", |c, v| {
         v.text().map(|claim| c.oauth.principal_claim = claim)

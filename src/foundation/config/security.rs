@@ -200,8 +200,10 @@ pub struct Oauth {
     pub ca: Option<PathBuf>,
     /// The required value of a token's `iss` claim.
     pub issuer: Option<String>,
-    /// The accepted audiences. A token's `aud` claim must contain at least one of them.
+    /// The accepted audiences. A token's audience claim must contain at least one of them.
     pub audience: Vec<String>,
+    /// The claim that contains the audience.
+    pub audience_claim: String,
     /// The claim that contains the user name.
     pub principal_claim: String,
     /// The allowed clock skew between the issuer and this broker, in seconds.
@@ -215,6 +217,7 @@ impl Default for Oauth {
             ca: None,
             issuer: None,
             audience: Vec::new(),
+            audience_claim: "aud".into(),
             principal_claim: "sub".into(),
             clock_skew_seconds: 30,
         }

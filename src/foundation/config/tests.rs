@@ -189,6 +189,7 @@ jwks = "https://login.example.com/keys"
 ca = "/etc/ottla/login-ca.crt"
 issuer = "https://login.example.com"
 audience = ["kafka", "ottla"]
+audience_claim = "azp"
 principal_claim = "client_id"
 clock_skew_seconds = 18
 [links]

@@ -235,9 +235,10 @@ fn check_claims(claims: &Value, oauth: &Oauth, now: Timestamp) -> Result<Claims,
         issuer.is_some() && issuer == oauth.issuer.as_deref(),
         "is of another issuer (oauth.issuer)",
     )?;
-    let audience = claims["aud"]
+    let audience = &claims[&oauth.audience_claim];
+    let audience = audience
         .as_array()
-        .map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
+        .map_or(std::slice::from_ref(audience), Vec::as_slice);
     let is_for_us = audience
         .iter()
         .any(|named| oauth.audience.iter().any(|ours| named == ours));
