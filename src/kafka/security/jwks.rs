@@ -36,7 +36,8 @@ enum KeySource {
 
 struct RemoteKeys {
     endpoint: Endpoint,
-    keys: Mutex<Arc<KeySet>>,
+    /// `None` until a fetch has succeeded.
+    keys: Mutex<Option<Arc<KeySet>>>,
     /// When the last fetch finished and whether it succeeded. The lock is held during a fetch.
     last: tokio::sync::Mutex<Option<(Instant, bool)>>,
 }
@@ -86,15 +87,28 @@ impl Issuer {
             KeySource::File(keys) => return keys.get().check(token, &self.rules, now),
             KeySource::Url(remote) => remote,
         };
-        match remote.keys().check(token, &self.rules, now) {
+        let check = || {
+            let keys = remote.keys().ok_or(TokenError::NoKeys)?;
+            keys.check(token, &self.rules, now)
+        };
+        match check() {
             // After a key rotation, a token without `kid` fails with a wrong signature rather than
             // an unknown key.
-            Err(TokenError::UnknownKey | TokenError::WrongSignature) => {
-                remote.refresh(RETRY_AFTER).await;
-                remote.keys().check(token, &self.rules, now)
+            Err(TokenError::NoKeys | TokenError::UnknownKey | TokenError::WrongSignature) => {
+                let is_current = remote.refresh(RETRY_AFTER).await;
+                match check() {
+                    // The issuer may have added the key since the last fetch.
+                    Err(TokenError::UnknownKey) if !is_current => Err(TokenError::NoKeys),
+                    checked => checked,
+                }
             }
             checked => checked,
         }
+    }
+
+    /// Returns whether no token can be checked yet.
+    pub(super) fn lacks_keys(&self) -> bool {
+        matches!(&self.source, KeySource::Url(remote) if remote.keys().is_none())
     }
 
     /// Reloads the keys if they come from a file. Returns `false` if the file cannot be used.
@@ -117,8 +131,8 @@ impl Issuer {
 }
 
 impl RemoteKeys {
-    fn keys(&self) -> Arc<KeySet> {
-        Arc::clone(&self.keys.lock())
+    fn keys(&self) -> Option<Arc<KeySet>> {
+        self.keys.lock().clone()
     }
 
     async fn refresh(&self, after: Duration) -> bool {
@@ -132,7 +146,10 @@ impl RemoteKeys {
         let fetched = self.fetch().await;
         *last = Some((Instant::now(), fetched.is_ok()));
         match fetched {
-            Ok(keys) => *self.keys.lock() = Arc::new(keys),
+            Ok(keys) => *self.keys.lock() = Some(Arc::new(keys)),
+            Err(error) if before && self.keys().is_none() => {
+                tracing::warn!(host = self.endpoint.host(), %error, "failed to fetch oauth.jwks: clients with tokens are asked to try again until a fetch succeeds");
+            }
             Err(error) if before => {
                 tracing::warn!(host = self.endpoint.host(), %error, "failed to fetch oauth.jwks: the previous keys stay in use");
             }

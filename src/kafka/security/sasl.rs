@@ -12,6 +12,7 @@ use crate::passwords::CredentialLookup;
 use crate::principal::Principal;
 use crate::scram::{ChallengeState, ClientFirst};
 use crate::state::Security;
+use crate::token::TokenError;
 use crate::{kerberos, scram};
 
 /// The maximum size of a PLAIN or SCRAM message.
@@ -191,10 +192,10 @@ impl Exchange {
         setting: ExchangeContext<'_>,
         tokens: TokenLookup<'_>,
         message: &[u8],
-    ) -> Result<ExchangeStep, AuthenticationFailure> {
+    ) -> Result<ExchangeStep, Rejection> {
         let Self { mechanism, state } = self;
         if let State::Refused(failure) = state {
-            return Err(failure);
+            return Err(failure.into());
         }
 
         let is_short = mechanism == Mechanism::OauthBearer || message.len() <= MESSAGE_BYTES_MAX;
@@ -206,22 +207,31 @@ impl Exchange {
             |(challenge, state)| ExchangeStep::Challenge(challenge, Self { mechanism, state });
         match (state, mechanism) {
             (State::Proof(account, challenged), _) => {
-                scram_proof(setting, tokens, &account, &challenged, message).await
+                Ok(scram_proof(setting, tokens, &account, &challenged, message).await?)
             }
             (_, Mechanism::Gssapi) => unreachable!("its messages are not text"),
-            (_, Mechanism::Plain) => plain(setting, message).await,
-            (_, Mechanism::ScramSha256) => {
-                scram_first(setting, tokens, ScramHash::Sha256, message).map(next)
-            }
-            (_, Mechanism::ScramSha512) => {
-                scram_first(setting, tokens, ScramHash::Sha512, message).map(next)
-            }
+            (_, Mechanism::Plain) => Ok(plain(setting, message).await?),
+            (_, Mechanism::ScramSha256) => Ok(next(scram_first(
+                setting,
+                tokens,
+                ScramHash::Sha256,
+                message,
+            )?)),
+            (_, Mechanism::ScramSha512) => Ok(next(scram_first(
+                setting,
+                tokens,
+                ScramHash::Sha512,
+                message,
+            )?)),
             (_, Mechanism::OauthBearer) => {
                 let (acts_as, token) = parse_bearer_message(message)
                     .ok_or_else(|| AuthenticationFailure::new("a malformed OAUTHBEARER message"))?;
                 Ok(match check_token(setting, acts_as, token).await {
                     Ok(login) => ExchangeStep::Done(String::new(), login),
-                    Err(failure) => next((
+                    Err(Rejection::Temporary(failure)) => {
+                        return Err(Rejection::Temporary(failure));
+                    }
+                    Err(Rejection::Final(failure)) => next((
                         INVALID_TOKEN.to_owned(),
                         State::Refused(failure.with_client_message(INVALID_TOKEN)),
                     )),
@@ -466,21 +476,22 @@ async fn check_token(
     setting: ExchangeContext<'_>,
     acts_as: Option<String>,
     token: &str,
-) -> Result<Login, AuthenticationFailure> {
+) -> Result<Login, Rejection> {
     let issuer = setting
         .security
         .issuer
         .as_ref()
         .ok_or_else(|| AuthenticationFailure::new("oauth.jwks is not set"))?;
-    let claims = issuer
-        .check(token, setting.now)
-        .await
-        .map_err(|why| AuthenticationFailure::new(&why.to_string()))?;
+    let claims = issuer.check(token, setting.now).await.map_err(|why| {
+        let failure = AuthenticationFailure::new(&why.to_string());
+        match why {
+            TokenError::NoKeys => Rejection::Temporary(failure),
+            _ => Rejection::Final(failure),
+        }
+    })?;
     if acts_as.is_some_and(|name| name != claims.user) {
-        return Err(AuthenticationFailure::of(
-            &claims.user,
-            "the authorization id names another user",
-        ));
+        let why = "the authorization id names another user";
+        return Err(AuthenticationFailure::of(&claims.user, why).into());
     }
     Ok(Login {
         principal: setting.security.principal(&claims.user),

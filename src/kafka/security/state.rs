@@ -153,6 +153,12 @@ impl Security {
         self.passwords.is_configured(user)
     }
 
+    /// Returns whether tokens are accepted, but the issuer's keys have not been fetched yet.
+    #[must_use]
+    pub fn lacks_token_keys(&self) -> bool {
+        self.issuer.as_ref().is_some_and(Issuer::lacks_keys)
+    }
+
     /// Returns whether the given `Authorization` header grants read access to the admin port.
     #[must_use]
     pub fn admits_to_admin(&self, authorization: Option<&str>) -> bool {

@@ -49,6 +49,9 @@ struct Header {
 /// The reason why a token was rejected.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum TokenError {
+    /// The token may be valid.
+    #[error("the token cannot be checked, because oauth.jwks cannot be fetched")]
+    NoKeys,
     #[error("the token's key is not among the issuer's (oauth.jwks)")]
     UnknownKey,
     #[error("the token has a wrong signature")]

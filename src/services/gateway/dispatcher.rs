@@ -159,7 +159,9 @@ impl Dispatcher {
                 .await
                 .map_err(|error| match error {
                     AuthError::Rejected => ApiError::new(UNAUTHORIZED, error.to_string()),
-                    AuthError::Busy => ApiError::new(UNAVAILABLE, error.to_string()),
+                    AuthError::Busy | AuthError::Unchecked => {
+                        ApiError::new(UNAVAILABLE, error.to_string())
+                    }
                 })?;
         }
         Ok(credentials)

@@ -83,6 +83,11 @@ pub enum AuthError {
     /// They could not be checked in time.
     #[error("Too many logins are waiting, or too many have failed for this user. Try again.")]
     Busy,
+    /// The broker cannot check them now.
+    #[error(
+        "The broker cannot fetch the token issuer's keys, so it cannot check this token. Try again."
+    )]
+    Unchecked,
 }
 
 /// The client's address is part of the key. Otherwise a quick response would confirm a guessed
@@ -140,7 +145,13 @@ impl Authenticator {
             exchange(context, address.ip(), credentials),
         );
         let outcome = outcome.await.map_err(|_| AuthError::Busy)?;
+        let is_unchecked = matches!(outcome, Err(Rejection::Temporary(_)));
+        let outcome =
+            outcome.map_err(|(Rejection::Final(failure) | Rejection::Temporary(failure))| failure);
         self.record(context, address, &outcome);
+        if is_unchecked {
+            return Err(AuthError::Unchecked);
+        }
         let Ok(Login { principal, ends }) = outcome else {
             self.verified.lock().remove(&key);
             sleep_until(began + FAILURE_DELAY).await;
@@ -221,7 +232,7 @@ async fn exchange(
     context: &Context,
     address: IpAddr,
     credentials: &Authorization,
-) -> Result<Login, AuthenticationFailure> {
+) -> Result<Login, Rejection> {
     let secret = &credentials.secret;
     let (mechanism, message) = match &credentials.user {
         Some(user) => (Mechanism::Plain, format!("\0{user}\0{secret}")),
@@ -232,9 +243,8 @@ async fn exchange(
     };
     let is_offered = |it: &Mechanism| (*it == Mechanism::OauthBearer) == credentials.user.is_none();
     if !context.security.mechanisms.iter().any(is_offered) {
-        return Err(AuthenticationFailure::new(
-            "the mechanism is not offered (security.mechanisms)",
-        ));
+        let why = "the mechanism is not offered (security.mechanisms)";
+        return Err(AuthenticationFailure::new(why).into());
     }
 
     let stored = |user: &str, hash: ScramHash| {
@@ -250,14 +260,14 @@ async fn exchange(
     };
     match Exchange::new(mechanism)
         .advance(setting, &|_| None, message.as_bytes())
-        .await
-        .map_err(|(Rejection::Final(failure) | Rejection::Temporary(failure))| failure)?
+        .await?
     {
         ExchangeStep::Done(_, login) => Ok(login),
         ExchangeStep::Challenge(_, exchange) => Err(AuthenticationFailure::new(
             exchange
                 .refusal()
                 .map_or("the token is invalid", |it| &it.why),
-        )),
+        )
+        .into()),
     }
 }

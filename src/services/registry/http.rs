@@ -200,7 +200,9 @@ impl RegistryPort {
                 .await
                 .map_err(|error| match error {
                     AuthError::Rejected => ApiError::new(UNAUTHORIZED, error.to_string()),
-                    AuthError::Busy => ApiError::new(UNAVAILABLE, error.to_string()),
+                    AuthError::Busy | AuthError::Unchecked => {
+                        ApiError::new(UNAVAILABLE, error.to_string())
+                    }
                 });
         }
         if let Some(principal) = &peer.principal {

@@ -10,7 +10,7 @@ use std::time::Instant;
 use ring::hmac;
 use serde_json::{Value, json};
 
-use crate::security::kit::{bearer, begin, say, until};
+use crate::security::kit::{bearer, bearer_message, begin, message, say, until};
 use crate::security::requests::{is_served, is_unrestricted};
 use crate::security::site::{
     SASL, Site, claims, days, header, key_set, now_ms, public_key, signed, token, unsigned,
@@ -88,6 +88,9 @@ fn an_invalid_token_is_rejected_and_the_reason_appears_only_in_the_log() {
     ]);
 }
 
+/// The key of an issuer that does not respond.
+const OUTAGE: u8 = 0;
+
 /// An issuer on a free port, which publishes one key at a time.
 struct Issuer {
     url: String,
@@ -112,7 +115,10 @@ impl Issuer {
                     .map_while(Result::ok)
                     .find(String::is_empty);
                 fetches.fetch_add(1, SeqCst);
-                let keys = key_set(key.load(SeqCst));
+                let keys = match key.load(SeqCst) {
+                    OUTAGE => continue,
+                    key => key_set(key),
+                };
                 // A broker that is shutting down does not read the response.
                 drop(write!(
                     stream,
@@ -146,6 +152,36 @@ fn a_rotated_issuer_key_is_fetched_and_jwks_requests_are_rate_limited() {
         "a session lasts as long as its token"
     );
     assert!(issuer.fetches.load(SeqCst) <= 1 + began.elapsed().as_secs() / 5);
+}
+
+#[test]
+fn a_broker_without_the_issuers_keys_closes_the_connection_instead_of_rejecting_a_token() {
+    let (site, issuer) = (Site::new(), Issuer::start());
+    issuer.key.store(OUTAGE, SeqCst);
+    let broker = site.server(&[SASL, ("OAUTH_JWKS", &issuer.url)]);
+    let mut client = broker.connect();
+    begin(&mut client, "OAUTHBEARER");
+    assert_eq!(
+        client.try_ask(&message(&bearer_message(&token("ann")))),
+        None
+    );
+    assert!(broker.context().security.lacks_token_keys());
+
+    issuer.key.store(1, SeqCst);
+    until("the keys are fetched", || {
+        (!broker.context().security.lacks_token_keys()).then_some(())
+    });
+    bearer(&mut broker.connect(), &token("ann")).unwrap();
+}
+
+#[test]
+fn the_audience_can_be_in_another_claim() {
+    let site = Site::new();
+    let broker = site.server(&[SASL, ("OAUTH_AUDIENCE_CLAIM", "client_id")]);
+    let mut claims = claims("ann");
+    assert!(bearer(&mut broker.connect(), &signed(&header(1), &claims, 1)).is_err());
+    claims["client_id"] = claims["aud"].take();
+    bearer(&mut broker.connect(), &signed(&header(1), &claims, 1)).unwrap();
 }
 
 #[test]
