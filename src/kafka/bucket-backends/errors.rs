@@ -89,6 +89,8 @@ impl Failure {
                     | "KMS.NotFoundException"
                     | "KMS.DisabledException"
                     | "KMS.KMSInvalidStateException"
+                    | "CloudKmsDisabledKey"
+                    | "CloudKmsDecryptionKeyNotFound"
             )
         )
     }
@@ -110,6 +112,7 @@ impl Failure {
     pub(crate) fn is_about_kms_key(&self) -> bool {
         let code = self.code.as_deref().unwrap_or_default();
         code.starts_with("KMS")
+            || code.starts_with("CloudKms")
             || code.contains("Encryption")
             || code.starts_with("KeyVault")
             || self.mentions(&["kms:", " kms "])
