@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_base::printable::shown;
+use tokio::time::sleep;
 
 use crate::object_store::{Listed, ObjectStore, PutMode, StoreError, StoreFuture};
 
@@ -12,6 +13,8 @@ use crate::object_store::{Listed, ObjectStore, PutMode, StoreError, StoreFuture}
 /// a character below `/`, because SeaweedFS orders such names differently, and brokers have none.
 const NAMES: [&str; 6] = ["a", "b/1", "b/2/x", "b0", "c-1", "c0"];
 const OBJECT_BYTES: usize = 70_000;
+/// Google Cloud Storage allows one change of a name per second.
+const REWRITE_PAUSE: Duration = Duration::from_millis(1100);
 
 /// Writes, reads, lists and deletes a few objects under `directory`, which must be unused. Each
 /// request may take `timeout`.
@@ -77,11 +80,13 @@ impl Probe<'_> {
         let first = self.name(NAMES[0]);
         let request = self.store.put(&first, "old".into(), PutMode::Create);
         self.expect("a conditional write", request, Ok(())).await?;
+        sleep(REWRITE_PAUSE).await;
         for name in NAMES.map(|name| self.name(name)) {
             let request = self.store.put(&name, contents(), PutMode::Overwrite);
             self.expect("a write", request, Ok(())).await?;
         }
 
+        sleep(REWRITE_PAUSE).await;
         let request = self.store.put(&first, "new".into(), PutMode::Create);
         let what = "a conditional write (If-None-Match) of an existing object";
         let exists = StoreError::Exists(first.clone());
