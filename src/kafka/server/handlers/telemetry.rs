@@ -198,6 +198,8 @@ fn labels(call: &Call, client: [String; 6]) -> Vec<(&'static str, String)> {
     let own = [
         ("principal", call.session.principal.name().to_owned()),
         ("broker_id", call.context.broker.to_string()),
+        // A later revision of the KIP has this name for it.
+        ("node_id", call.context.broker.to_string()),
         ("ottla.cluster.id", call.context.cluster_id.clone()),
         ("service.name", "kafka-client".to_owned()),
         ("service.instance.id", client[0].clone()),
