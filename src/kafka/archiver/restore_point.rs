@@ -107,6 +107,10 @@ async fn check_restore_point(
     {
         "a take-over went back to an earlier restore point, and nothing that it abandoned is kept"
             .to_owned()
+    } else if is_inherited && !is_restored && next.name.generation > generation {
+        // After a recovery from older data, nothing records which backups the cluster had lost.
+        "the prefix was taken over after that backup, and later ones may have been erased"
+            .to_owned()
     } else {
         return Ok(None);
     };
