@@ -80,9 +80,12 @@ const LONG_POLL_APIS: [ApiKey; 5] = [
     ApiKey::SaslAuthenticate,
 ];
 const PRINCIPAL_CHARS_MAX: usize = 200;
-/// The idle timeout after librdkafka's AddOffsetsToTxn. If the group's cached coordinator has left
-/// the metadata, that client sends no TxnOffsetCommit until one of its connections changes state.
-const ADDED_OFFSETS_IDLE_MAX: Duration = Duration::from_secs(10);
+/// The idle timeout for a librdkafka producer that may be waiting for a group coordinator. If its cached
+/// one has left the metadata, or it has given up looking for one, it sends no TxnOffsetCommit until
+/// one of its connections changes state.
+const STRANDED_IDLE_MAX: Duration = Duration::from_secs(10);
+/// librdkafka gives up after this many FindCoordinator requests.
+const LOOKUPS_MAX: u64 = 3;
 
 /// A queued reply slot, together with the memory permits that its request holds.
 struct QueuedReply {
@@ -166,6 +169,13 @@ impl Drop for ShareSessionsGuard<'_> {
     }
 }
 
+fn may_be_stranded(session: &Session, api_key: i16) -> bool {
+    let has_given_up = || session.failed_lookups.load(Relaxed) >= LOOKUPS_MAX;
+    session.is_librdkafka.load(Relaxed)
+        && (api_key == ApiKey::AddOffsetsToTxn.key()
+            || (api_key == ApiKey::FindCoordinator.key() && has_given_up()))
+}
+
 async fn read_requests(
     context: &Arc<Context>,
     peer: &Peer,
@@ -193,12 +203,12 @@ async fn read_requests(
                 .first_chunk()
                 .expect("every frame contains an API key"),
         );
-        idle = context.limits.idle;
-        if api_key == ApiKey::AddOffsetsToTxn.key() && peer.session.is_librdkafka.load(Relaxed) {
-            idle = idle.min(ADDED_OFFSETS_IDLE_MAX);
-        }
         let read_at = Instant::now();
         let slot = dispatch::dispatch(context, peer, sign_in, frame, &mut memory).await?;
+        idle = context.limits.idle;
+        if may_be_stranded(&peer.session, api_key) {
+            idle = idle.min(STRANDED_IDLE_MAX);
+        }
 
         // Do not execute requests that were pipelined after a request that closes the connection.
         let is_last = matches!(slot, ReplySlot::Ready(Reply::Last(_)));

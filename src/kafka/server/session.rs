@@ -59,6 +59,8 @@ pub struct Session {
     /// Whether the client is based on librdkafka, and whether its last Produce expected a response.
     pub(super) is_librdkafka: AtomicBool,
     pub(super) awaits_acks: AtomicBool,
+    /// How many FindCoordinator requests in a row have found no coordinator.
+    pub(super) failed_lookups: AtomicU64,
     pub(super) misrouting: Mutex<Misrouting>,
     /// Created when the connection first produces or fetches records.
     pub(super) traffic: OnceLock<Arc<TrafficMeter>>,
@@ -79,6 +81,7 @@ impl Session {
             has_asked: Default::default(),
             is_librdkafka: false.into(),
             awaits_acks: false.into(),
+            failed_lookups: 0.into(),
             misrouting: Mutex::default(),
             traffic: OnceLock::new(),
             telemetry: Mutex::default(),

@@ -1,5 +1,6 @@
 //! FindCoordinator: finds the broker that coordinates a group or a transactional id.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ottla_protocol::error_code::ErrorCode;
@@ -56,7 +57,11 @@ pub async fn handle(call: &Call, request: FindCoordinatorRequest) -> FindCoordin
         coordinator_kind(call, request.key_type).await
     };
     if let Ok(kind) = kind {
-        wait_for_leaders(call, kind, &allowed).await;
+        let failed = &call.session.failed_lookups;
+        match wait_for_leaders(call, kind, &allowed).await {
+            true => failed.store(0, Relaxed),
+            false => _ = failed.fetch_add(1, Relaxed),
+        }
     }
 
     // As in Kafka, older versions use the name of the error code as the message.
@@ -118,16 +123,18 @@ async fn coordinator_kind(
 }
 
 /// Waits up to [`ELECTION_WAIT_MAX`] until the coordinator partition of each key has a leader.
-async fn wait_for_leaders(call: &Call, kind: CoordinatorKind, keys: &[Text]) {
+/// Returns whether they all have one.
+async fn wait_for_leaders(call: &Call, kind: CoordinatorKind, keys: &[Text]) -> bool {
     let until = Instant::now() + ELECTION_WAIT_MAX;
     for key in keys {
         while leader_of(call, kind, key).is_none() {
             if Instant::now() >= until {
-                return;
+                return false;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
+    true
 }
 
 fn leader_of(call: &Call, kind: CoordinatorKind, key: &Text) -> Option<BrokerEndpoint> {
