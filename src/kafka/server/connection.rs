@@ -27,6 +27,8 @@ use ottla_net::{Connection, Reader, Writer};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::frame;
 use ottla_protocol::frame::SIZE_BYTES;
+use ottla_protocol::header::RequestHeader;
+use ottla_protocol::messages::ProduceRequest;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, Sleep};
@@ -318,16 +320,46 @@ impl FrameReader {
         session.mute_if_over_quota(context, &self.buffer);
         // Throttle after the first bytes arrive, because a pending fetch may have exhausted a quota
         // in the meantime, and before any memory is reserved.
+        let mut was_muted = false;
         while let Some(time) = session.muted_for() {
+            was_muted = true;
             tokio::time::sleep(time).await;
         }
 
+        let (frame, memory) = self.paced_frame(context).await?;
+        // A client that gave up waiting has reported a failure, and may have sent the request again.
+        if was_muted && self.has_peer_left().await && expects_response(&frame) {
+            return Ok(None);
+        }
+        Ok(Some((frame, memory)))
+    }
+
+    /// Returns whether the stream is known to end after the frames that were read.
+    async fn has_peer_left(&mut self) -> bool {
+        if !self.buffer.is_empty() {
+            return false;
+        }
+        match poll_immediate(poll_fn(|task| poll_read_available(&mut self.reader, task))).await {
+            Some(Ok(read)) => {
+                self.buffer = read;
+                self.buffer.is_empty()
+            }
+            Some(Err(_)) => true,
+            None => false,
+        }
+    }
+
+    /// Reads the rest of a frame, and fails if the peer sends it too slowly.
+    async fn paced_frame(
+        &mut self,
+        context: &Context,
+    ) -> Result<(Bytes, MemoryPermit), ConnectionError> {
         let progress = FrameProgress::default();
         let frame = self.frame(context, &progress);
         tokio::pin!(frame);
         // A small frame has usually arrived in full, and needs no timer.
         if let Some(outcome) = poll_immediate(&mut frame).await {
-            return outcome.map(Some);
+            return outcome;
         }
 
         let (limit, began) = (context.limits.frame, Instant::now());
@@ -335,7 +367,7 @@ impl FrameReader {
         loop {
             look = (look + PACE_PERIOD).min(began + limit);
             if let Ok(outcome) = tokio::time::timeout_at(look, &mut frame).await {
-                return outcome.map(Some);
+                return outcome;
             }
             let (arrived, granted) = (
                 progress.arrived.load(Relaxed),
@@ -451,6 +483,16 @@ impl FrameReader {
         let body = frame.split_off(SIZE_BYTES);
         Ok((body.freeze(), memory))
     }
+}
+
+/// Returns `false` for a Produce request with `acks=0`.
+fn expects_response(frame: &Bytes) -> bool {
+    let Ok((header, body)) = RequestHeader::decode(frame.clone()) else {
+        return true;
+    };
+    header.api != ApiKey::Produce
+        || !frame::decode_request::<ProduceRequest>(body, header.version)
+            .is_ok_and(|it| it.acks == 0)
 }
 
 /// Reads the available bytes into a buffer of exactly their size. A connection therefore holds no
