@@ -6,6 +6,12 @@ use crate::ids::Timestamp;
 pub trait Clock: Send + Sync + 'static {
     /// Returns the current time.
     fn now(&self) -> Timestamp;
+
+    /// Returns the time by which data may be deleted for its age. It lags [`Clock::now`] while that
+    /// may be wrong.
+    fn expiry_time(&self) -> Timestamp {
+        self.now()
+    }
 }
 
 /// The operating system's clock.

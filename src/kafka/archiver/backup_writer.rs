@@ -198,7 +198,7 @@ impl BackupWriter {
             return Ok((Vec::new(), None));
         };
 
-        let now = environment.clock.now().0;
+        let now = environment.clock.expiry_time().0;
         let left = |it: &StoredRevision| it.time.map_or(keep, |at| time_left(at, keep, now));
         let kept = own.split_off(own.iter().rposition(|it| left(it).is_zero()).unwrap_or(0));
         assert!(

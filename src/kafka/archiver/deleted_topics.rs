@@ -40,7 +40,7 @@ fn tombstones(controller: &ClusterMetadata) -> Vec<Tombstone> {
 /// Commits the expiry of the deleted topics that have been kept for long enough. Returns when the
 /// next one is due.
 async fn expire_topics(environment: &Environment) -> Result<Option<Instant>, ArchiveError> {
-    let now = environment.clock.now().0;
+    let (now, expiry_time) = (environment.clock.now().0, environment.clock.expiry_time().0);
     let decide = |metadata: &ClusterMetadata| {
         let (storage, mut records, mut next) = (metadata.storage(), Vec::new(), None::<Duration>);
         for (id, topic) in storage
@@ -57,7 +57,7 @@ async fn expire_topics(environment: &Environment) -> Result<Option<Instant>, Arc
             let left = time_left(
                 deleted_at,
                 environment.keep_deleted(metadata, Some(&config)),
-                now,
+                expiry_time,
             );
             if !left.is_zero() {
                 next = Some(next.map_or(left, |next| next.min(left)));

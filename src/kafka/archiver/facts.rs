@@ -31,8 +31,10 @@ pub(crate) async fn gather(
     let (replica, environment) = (&leader.replica, leader.environment);
     let marks = replica.watermarks();
     let lag = Duration::from_millis(config.compaction.max_lag_ms.unsigned_abs());
+    let now = leader.now();
     let mut facts = Facts {
-        now: leader.now(),
+        now,
+        expiry_lag_ms: now - environment.clock.expiry_time().0.min(now),
         // Read first, because the wanted kind depends on it.
         has_claim: environment
             .controller

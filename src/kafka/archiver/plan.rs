@@ -15,6 +15,8 @@ const DELETIONS_PER_PERIOD: u32 = 24;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Facts {
     pub(crate) now: i64,
+    /// By how much the time that deletions may rely on lags `now`.
+    pub(crate) expiry_lag_ms: i64,
     pub(crate) has_claim: bool,
     /// The kind of archive that the topic's configs require.
     pub(crate) wanted: ArchiveKind,
@@ -203,7 +205,12 @@ fn recorded_deletion(
     if ledger.dropped.len() > settings.page_rows && state.kind() != ArchiveKind::None {
         return Some(Task::PageDropped);
     } else if oldest.is_some_and(|it| {
-        is_erased || timers.is_over(time_left(it.at, facts.keep_deleted, facts.now))
+        is_erased
+            || timers.is_over(time_left(
+                it.at,
+                facts.keep_deleted,
+                facts.now - facts.expiry_lag_ms,
+            ))
     }) {
         return Some(Task::Delete);
     }

@@ -72,7 +72,8 @@ impl Leader<'_> {
         {
             return Ok(());
         }
-        let oldest = ms.map(|ms| Timestamp(self.now().saturating_sub(ms)));
+        let now = environment.clock.expiry_time();
+        let oldest = ms.map(|ms| Timestamp(now.0.saturating_sub(ms)));
         let held = environment.queues.retention_limit(&self.replica);
         let limits = Limits {
             bytes: config.retention_bytes.map(i64::unsigned_abs),
@@ -83,7 +84,7 @@ impl Leader<'_> {
         let Some(NewLogStart { log_start, by }) = self
             .retention_due(self.view(state.manifest), before, limits)
             .await?
-            .and_then(|due| self.replica.hold_for_failover(due, Timestamp(self.now())))
+            .and_then(|due| self.replica.hold_for_failover(due, now))
         else {
             return Ok(());
         };

@@ -22,7 +22,7 @@ pub(super) async fn run(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, kept_seconds
         tokio::time::sleep(std::mem::replace(&mut pause, every)).await;
         let (swept, before) = (
             Arc::clone(&disk),
-            Timestamp(clock.now().0 - i64::from(kept_seconds) * 1000),
+            Timestamp(clock.expiry_time().0 - i64::from(kept_seconds) * 1000),
         );
         match on_disk(&disk, Lane::Background, move || {
             remove_expired(swept.as_ref(), before)

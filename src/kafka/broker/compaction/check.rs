@@ -139,6 +139,10 @@ impl CompactionCheck {
         self.cleaner.partitions.clock.now()
     }
 
+    fn expiry_time(&self) -> Timestamp {
+        self.cleaner.partitions.clock.expiry_time()
+    }
+
     fn state(&self) -> CompactionState {
         self.replica.machine().lock().compaction().clone()
     }
@@ -152,7 +156,7 @@ impl CompactionCheck {
     async fn dirty(&self) -> Result<DirtyStats, LogError> {
         let (log, marks) = (Arc::clone(self.replica.log()), self.replica.watermarks());
         let lag = Some(self.replica.config().compaction.min_lag_ms).filter(|lag| *lag > 0);
-        let older_than = lag.map(|lag| Timestamp(self.now().0.saturating_sub(lag)));
+        let older_than = lag.map(|lag| Timestamp(self.expiry_time().0.saturating_sub(lag)));
         let looked = on_disk(&log.disk(), Lane::Background, move || {
             log.dirty(marks.log_start..marks.last_stable(), older_than)
         })
@@ -311,7 +315,7 @@ impl CompactionCheck {
         }
 
         let (state, marks) = (self.state(), self.replica.watermarks());
-        let horizon = state.horizon(&config, now, marks.last_stable());
+        let horizon = state.horizon(&config, self.expiry_time(), marks.last_stable());
         let expires = horizon > state.cleaning().horizon
             && log.first_expiring().is_some_and(|first| first < horizon);
         let is_due = requests > 0

@@ -169,7 +169,7 @@ impl RetentionSweep {
             _ => Self::Finished,
         };
 
-        let now = partitions.clock.now();
+        let now = partitions.clock.expiry_time();
         let needs_job = move |replica: &Arc<Replica>| {
             if !replica.group().is_hibernating() || replica.is_purgeable() {
                 return true;
@@ -372,7 +372,7 @@ async fn apply_retention(
     may_empty: bool,
 ) -> Option<DeletedRecords> {
     let mut expired = None;
-    let (looked_at, now) = (Arc::clone(replica), partitions.clock.now());
+    let (looked_at, now) = (Arc::clone(replica), partitions.clock.expiry_time());
     if round.by_time && replica.term().is_some() {
         partitions.queues.resume_dead_letters(replica);
     }
