@@ -17,7 +17,7 @@ pub(super) fn rename(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
 }
 
 /// Empties the closed log of a replaced replica. Sets aside the segments that have entries from
-/// `from` onward, and deletes the others. Blocks.
+/// `from` onward, and deletes the others. Blocks until that is durable.
 pub fn empty_log(
     disk: &dyn Disk,
     id: PartitionId,
@@ -41,8 +41,26 @@ pub fn empty_log(
                 first_kept.is_none_or(|first| !is_cleaned && name.first_index >= first)
             };
             if segment(&entry).is_some_and(is_kept) {
+                // With page-cache durability, the only copy may not be on the device yet.
+                disk.open(&path, Open::Existing)?.sync()?;
                 rename(disk, &path, &format!("{path}.{}{UNLISTED}", replaced.0))?;
             } else if !entry.is_dir && !is_set_aside(&path) {
+                disk.remove_file(&path)?;
+            }
+        }
+        // Otherwise, a power failure could bring the segments back under the new incarnation.
+        ignore_not_found(disk.sync_dir(&dir))?;
+    }
+    Ok(())
+}
+
+/// Deletes the files of a closed log, except those that were set aside. Blocks.
+#[doc(hidden)]
+pub fn delete_log(disk: &dyn Disk, id: PartitionId) -> io::Result<()> {
+    for dir in [cleaned_directory(id), directory(id)] {
+        for entry in ignore_not_found(disk.list(&dir))?.unwrap_or_default() {
+            let path = format!("{dir}/{}", entry.name);
+            if !entry.is_dir && !is_set_aside(&path) {
                 disk.remove_file(&path)?;
             }
         }

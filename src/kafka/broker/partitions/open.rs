@@ -520,7 +520,25 @@ impl Partitions {
                 topic = wanted.name, partition = %id, replica = %wanted.me,
                 "a replica has lost acknowledged records; rebuilding it from the other replicas"
             );
-            self.remove_replica_files(id).await;
+            // A crash may have interrupted setting the replica aside.
+            self.clear_replica(id, move |disk| set_aside::delete_log(disk, id))
+                .await;
+        }
+    }
+
+    /// Clears the files of a replaced replica, and then removes it from the journal. Until then, the
+    /// journal shows that the log has lost entries.
+    async fn clear_replica(
+        &self,
+        id: PartitionId,
+        clear: impl FnOnce(&dyn Disk) -> io::Result<()> + Send + 'static,
+    ) {
+        let (disk, journal) = (Arc::clone(&self.disk), Arc::clone(&self.journal));
+        let cleared = on_disk(&self.disk, Lane::Background, move || {
+            clear(disk.as_ref()).map(|()| journal.remove_group(id, Box::new(drop)))
+        });
+        if let Ok(Err(error)) = cleared.await {
+            tracing::error!(partition = %id, %error, "could not remove a partition's files");
         }
     }
 
@@ -538,18 +556,14 @@ impl Partitions {
         }
         tracing::error!(
             topic = wanted.name, partition = %id, replica = %wanted.me, kept_in = ottla_log::directory(id),
-            "the other replicas have lost records with page-cache durability: setting this replica's copy \
-             aside and rebuilding the replica"
+            "the other replicas have lost records, with page-cache durability or in a recovery: setting this \
+             replica's copy aside and rebuilding the replica"
         );
-        let (disk, journal) = (Arc::clone(&self.disk), Arc::clone(&self.journal));
         let replaced = wanted.me.incarnation;
-        let emptied = on_disk(&self.disk, Lane::Background, move || {
-            journal.remove_group(id, Box::new(drop));
-            set_aside::empty_log(disk.as_ref(), id, replaced, lost)
-        });
-        if let Ok(Err(error)) = emptied.await {
-            tracing::error!(partition = %id, %error, "could not remove a partition's files");
-        }
+        self.clear_replica(id, move |disk| {
+            set_aside::empty_log(disk, id, replaced, lost)
+        })
+        .await;
     }
 
     /// Asks the controller to replace a replica, and returns whether it did. If not, the partition
