@@ -19,6 +19,9 @@ pub struct Target {
     pub broker: i32,
     #[prost(uint64, tag = "4")]
     pub incarnation: u64,
+    /// When a session opens: the last index that the replica has acknowledged to this leader.
+    #[prost(uint64, optional, tag = "5")]
+    pub acknowledged: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Entry {
@@ -376,6 +379,9 @@ pub struct PartitionOffsets {
     pub log_start: i64,
     #[prost(int64, tag = "3")]
     pub high_watermark: i64,
+    /// No replica needs the records below this offset on its disk any more.
+    #[prost(int64, tag = "4")]
+    pub deleted_upto: i64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CompareRequest {
@@ -440,6 +446,9 @@ pub struct BeatRequest {
     /// From cluster version 6 on. If it is set, `behind` only covers the groups in `claimed`.
     #[prost(message, optional, tag = "12")]
     pub extension: ::core::option::Option<BeatExtension>,
+    /// The lineage of the sender's data directory, in its stored form. From cluster version 17 on.
+    #[prost(bytes = "bytes", tag = "13")]
+    pub lineage: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BeatExtension {
@@ -620,6 +629,12 @@ pub struct BeatReply {
     /// Set if the heartbeat had an extension. It replaces `refusals` and `refused`.
     #[prost(message, optional, tag = "8")]
     pub extension: ::core::option::Option<BeatReplyExtension>,
+    /// A version of the sender's directory that its lineage does not descend from, in its stored form.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub seen_directory: ::prost::bytes::Bytes,
+    /// The responder's wall clock.
+    #[prost(int64, optional, tag = "10")]
+    pub time_ms: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BeatReplyExtension {
@@ -717,10 +732,115 @@ pub struct MakeReadyReply {
     #[prost(string, optional, tag = "1")]
     pub refused: ::core::option::Option<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HelloRequest {
     #[prost(message, optional, tag = "1")]
     pub me: ::core::option::Option<Introduction>,
+    #[prost(message, optional, tag = "2")]
+    pub report: ::core::option::Option<DirectoryReport>,
+}
+/// What a broker knows about its own data directory and those of its peers.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DirectoryReport {
+    #[prost(enumeration = "directory_report::Phase", tag = "1")]
+    pub phase: i32,
+    /// Lineages and versions are in their stored form.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub lineage: ::prost::bytes::Bytes,
+    #[prost(message, repeated, tag = "3")]
+    pub seen: ::prost::alloc::vec::Vec<directory_report::Seen>,
+    #[prost(bool, tag = "4")]
+    pub is_reverted: bool,
+    #[prost(uint64, tag = "5")]
+    pub controller_incarnation: u64,
+    /// Absent until it has read its controller log.
+    #[prost(message, optional, tag = "6")]
+    pub controller: ::core::option::Option<ControllerLog>,
+    /// In a reply: the address of another running process with the caller's broker id.
+    #[prost(string, optional, tag = "7")]
+    pub duplicate: ::core::option::Option<::prost::alloc::string::String>,
+    /// In a reply, if the caller's directory must register again: the epoch of the registered one.
+    #[prost(uint64, optional, tag = "8")]
+    pub replaced_by_epoch: ::core::option::Option<u64>,
+}
+/// Nested message and enum types in `DirectoryReport`.
+pub mod directory_report {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Seen {
+        #[prost(int32, tag = "1")]
+        pub broker: i32,
+        #[prost(bytes = "bytes", tag = "2")]
+        pub version: ::prost::bytes::Bytes,
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Phase {
+        Unspecified = 0,
+        /// Its controller replica is not open, and it must not be treated as a peer yet.
+        Checking = 1,
+        /// Its controller replica is open, but has had no leader.
+        Open = 2,
+        Running = 3,
+    }
+    impl Phase {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "PHASE_UNSPECIFIED",
+                Self::Checking => "PHASE_CHECKING",
+                Self::Open => "PHASE_OPEN",
+                Self::Running => "PHASE_RUNNING",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "PHASE_UNSPECIFIED" => Some(Self::Unspecified),
+                "PHASE_CHECKING" => Some(Self::Checking),
+                "PHASE_OPEN" => Some(Self::Open),
+                "PHASE_RUNNING" => Some(Self::Running),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ControllerLog {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(message, optional, tag = "2")]
+    pub last: ::core::option::Option<LogId>,
+    /// Two sets during joint consensus.
+    #[prost(message, repeated, tag = "3")]
+    pub voters: ::prost::alloc::vec::Vec<controller_log::Voters>,
+}
+/// Nested message and enum types in `ControllerLog`.
+pub mod controller_log {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Replica {
+        #[prost(int32, tag = "1")]
+        pub broker: i32,
+        #[prost(uint64, tag = "2")]
+        pub incarnation: u64,
+    }
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Voters {
+        #[prost(message, repeated, tag = "1")]
+        pub replicas: ::prost::alloc::vec::Vec<Replica>,
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HelloReply {
@@ -735,6 +855,9 @@ pub struct HelloReply {
     /// The one who asks was removed from the cluster.
     #[prost(bool, tag = "4")]
     pub removed: bool,
+    /// Only if the request had one.
+    #[prost(message, optional, tag = "5")]
+    pub report: ::core::option::Option<DirectoryReport>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Peer {
@@ -753,6 +876,22 @@ pub struct JoinRequest {
     pub kafka_port: u32,
     #[prost(string, tag = "4")]
     pub rack: ::prost::alloc::string::String,
+    /// Set by a directory that has been registered before. From cluster version 17 on.
+    #[prost(message, optional, tag = "5")]
+    pub returning: ::core::option::Option<Returning>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Returning {
+    #[prost(uint64, tag = "1")]
+    pub controller_incarnation: u64,
+    /// The epoch that it asks for.
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+    /// Its present epoch and write count, unless it lacks writes of that epoch.
+    #[prost(uint64, optional, tag = "3")]
+    pub held_epoch: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "4")]
+    pub held_count: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinReply {

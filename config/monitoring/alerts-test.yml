@@ -667,6 +667,28 @@ tests:
           - {labels: '{job="ottla", instance="a"}', value: 1}
           - {labels: '{job="ottla", instance="c"}', value: 1}
 
+  - name: "OttlaClockSkew: fires for a clock that stays ahead or behind"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_cluster_clock_skew_seconds{job="ottla", instance="a"}', values: -7200x9}
+      - {series: 'ottla_cluster_clock_skew_seconds{job="ottla", instance="b"}', values: 0 90 0x7}
+    promql_expr_test:
+      - expr: group by (job, instance) (ALERTS{alertname="OttlaClockSkew", alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaReplicasMissing: fires while partitions wait, but not for a replaced disk"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_cluster_missing_replicas{job="ottla", instance="a"}', values: 3x9}
+      - {series: 'ottla_cluster_missing_replicas{job="ottla", instance="b"}', values: 0 0 40 0x6}
+    promql_expr_test:
+      - expr: group by (job, instance) (ALERTS{alertname="OttlaReplicasMissing", alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
   - name: "OttlaPoorLinks: fires for a slow link, but not during a network partition"
     interval: 1m
     input_series:

@@ -46,6 +46,24 @@ groups:
           description: The links are too slow for the failure timeout, or drop large packets. A broker with mostly poor links loses its leaderships.
           action: Run `ottla cluster status` to identify the broker or link, and check its latency and MTU. If all links are slow, raise `cluster.failure_timeout_ms`.
 
+      - alert: OttlaClockSkew
+        expr: ottla_cluster_clock_skew_seconds != 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} of {{ $labels.job }} is off by {{ $value | humanizeDuration }}"
+          description: Data expires only by a time that most brokers have reached. Certificates and the broker's log use the wrong clock.
+          action: Repair the time synchronization of that machine.
+
+      - alert: OttlaReplicasMissing
+        expr: ottla_cluster_missing_replicas > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions wait for another data directory of {{ $labels.instance }} of {{ $labels.job }}"
+          description: The broker has started with an empty, another or an older directory, and other replicas may lack acknowledged records.
+          action: Start the broker with its previous directory. If that is gone, run `ottla cluster accept-loss`.
+
       - alert: OttlaNoController
         expr: max by (job) (ottla_cluster_controller) == 0
         for: 1m

@@ -25,6 +25,15 @@ const BROKERS_ONLY: OttlaDescribeHealthRequest = OttlaDescribeHealthRequest {
     probe_links: false,
 };
 
+/// An idle disk or link shows its state only when it is used.
+const PROBING: OttlaDescribeHealthRequest = OttlaDescribeHealthRequest {
+    include_topic_names: false,
+    skip_partitions: true,
+    probe_links: true,
+};
+/// How long a broker waits for its own probes, with the default failure timeout.
+const PROBING_TIME_MAX: Duration = Duration::from_secs(4);
+
 /// Returns how long to wait for one broker. It grows with `--timeout`, for a distant client.
 pub(crate) fn probe_timeout(client: &Client) -> Duration {
     (client.timeout() / 3).max(client.timeout().min(SHORT_TIMEOUT))
@@ -66,13 +75,7 @@ pub async fn report_of(
         .await?
         .version(ApiKey::OttlaDescribeHealth)
     {
-        Ok(1..) => {
-            let request = OttlaDescribeHealthRequest {
-                probe_links: true,
-                ..BROKERS_ONLY
-            };
-            client.call_broker(broker, &request).await
-        }
+        Ok(1..) => client.call_broker(broker, &PROBING).await,
         _ => Ok(OttlaDescribeHealthResponse::default()),
     }
 }
@@ -99,7 +102,7 @@ pub(crate) async fn probe_brokers(client: &mut Client, health: &mut Health) {
         match timeout(limit, client.broker(*id)).await {
             Ok(Ok(connection)) => {
                 if matches!(connection.version(ApiKey::OttlaDescribeHealth), Ok(1..)) {
-                    requests.push((*id, BROKERS_ONLY));
+                    requests.push((*id, PROBING));
                 }
             }
             Ok(Err(error)) => broker.probe_error = probe_error(&error),
@@ -108,7 +111,7 @@ pub(crate) async fn probe_brokers(client: &mut Client, health: &mut Health) {
     }
 
     let mut reports = Vec::new();
-    for (id, response) in Box::pin(client.call_each(requests, limit)).await {
+    for (id, response) in Box::pin(client.call_each(requests, limit + PROBING_TIME_MAX)).await {
         let broker = health.brokers.entry(id).or_default();
         match response {
             Ok(report) if report.broker_id == id => reports.push(report),

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_base::list::abbreviated;
+use ottla_base::printable::shown;
 use ottla_cli_common::json::with_deprecated_keys;
 use ottla_protocol::messages::{DescribeClusterResponse, OttlaDescribeHealthResponse};
+use ottla_protocol::value::Text;
 use ottla_state::metadata::names::is_internal;
 use serde_json::{Value, json};
 
@@ -151,6 +153,11 @@ pub struct Health {
     pub is_stale: bool,
     /// The poor links that no broker's own problem explains, each with the lower id first.
     poor_links: BTreeSet<(i32, i32)>,
+    /// The brokers that say that they cannot take a write.
+    unwritable: BTreeSet<i32>,
+    /// The problems and the warnings that brokers report about themselves.
+    own_problems: Vec<String>,
+    own_warnings: Vec<String>,
     racks: Option<RackSpread>,
 }
 
@@ -266,6 +273,9 @@ impl Health {
             queue_warnings: Vec::new(),
             is_stale: cluster.controller_id < 0,
             poor_links: BTreeSet::new(),
+            unwritable: BTreeSet::new(),
+            own_problems: Vec::new(),
+            own_warnings: Vec::new(),
             racks: summary.racks,
         }
     }
@@ -279,6 +289,14 @@ impl Health {
                 broker.is_disk_stalled |= report.brokers_with_stalled_disk.contains(id);
                 broker.has_poor_links |= report.brokers_with_poor_links.contains(id);
             }
+        }
+        for report in reports {
+            let text = |it: &Text| shown(it).to_string();
+            self.own_problems.extend(report.problems.iter().map(text));
+            self.own_warnings.extend(report.warnings.iter().map(text));
+            let is_unwritable = report.unwritable_brokers.contains(&report.broker_id);
+            self.unwritable
+                .extend(is_unwritable.then_some(report.broker_id));
         }
         let sound = self.brokers_where(|it| it.is_up && !it.is_unreachable() && !it.has_poor_links);
         for report in reports.iter().filter(|it| sound.contains(&it.broker_id)) {
@@ -324,6 +342,7 @@ impl Health {
         }
         warnings.extend(self.racks.into_iter().flat_map(RackSpread::warnings));
         warnings.extend_from_slice(&self.queue_warnings);
+        warnings.extend_from_slice(&self.own_warnings);
         warnings
     }
 
@@ -386,6 +405,11 @@ impl Health {
         let away = self.brokers.values().filter(|broker| !broker.is_up).count();
         count(away, "broker is offline", "brokers are offline");
         problems.extend(self.brokers.iter().flat_map(|(id, it)| it.problems(*id)));
+        // A broker counts its disk as full until it has regained a margin.
+        let unexplained = self.brokers_where(|it| it.conditions().is_empty());
+        let unwritable = unexplained.iter().filter(|id| self.unwritable.contains(id));
+        problems.extend(unwritable.map(|id| format!("disk nearly full on broker {id}")));
+        problems.extend_from_slice(&self.own_problems);
         let links = self.poor_links.iter();
         problems.extend(links.map(|(a, b)| format!("poor link between brokers {a} and {b}")));
         problems

@@ -37,6 +37,7 @@ pub mod rules;
 pub mod schema_diff;
 pub mod schema_import;
 pub mod serdes;
+pub mod stop_check;
 pub mod storage_operation;
 pub mod storage_status;
 pub mod topic_backup;

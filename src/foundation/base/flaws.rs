@@ -218,6 +218,20 @@ pub enum Flaw {
     LinkUnmirroredIgnored,
     /// Requests with entries are answered locally too, so that they commit without a follower.
     AppendsAnsweredLocally,
+    /// A broker's new data directory replaces even the replicas that have the only copy.
+    OnlyCopyReplaced,
+    /// A broker ignores the evidence that its data directory was reverted.
+    RevertIgnored,
+    /// A broker starts although another process with its id is running.
+    DuplicateIdAdmitted,
+    /// A leader keeps the uncommitted records that full followers refuse.
+    BlockedTailKept,
+    /// A replica on a full disk counts as able to take a write.
+    FullDiskCountsAsWritable,
+    /// A broker deletes by the time of its own clock.
+    OwnClockExpires,
+    /// `min.insync.replicas` is capped at the target replicas of a reassignment alone.
+    TargetReplicasRequired,
 }
 
 /// The bug that is planted in a broker, if any.

@@ -16,6 +16,10 @@ pub struct HealthMetrics {
     pub degraded: Gauge,
     /// The number of reachable brokers to which the link is poor.
     pub poor_links: Gauge,
+    /// How far this broker's clock is ahead of the cluster's, if the difference is a problem.
+    pub clock_skew_seconds: Gauge,
+    /// The number of this broker's replicas for which a partition waits.
+    pub missing_replicas: Gauge,
     /// The number of partitions that violate the rack rule.
     pub rack_violations: Gauge,
     /// How many of those were assigned manually.
@@ -48,6 +52,16 @@ impl HealthMetrics {
                 "cluster_poor_links",
                 "Reachable brokers to which this broker has a poor link",
                 &metrics.poor_links,
+            ),
+            (
+                "cluster_clock_skew_seconds",
+                "How far this broker's clock is ahead of the other brokers' clocks, or 0 if it is close",
+                &metrics.clock_skew_seconds,
+            ),
+            (
+                "cluster_missing_replicas",
+                "Partitions that wait for another data directory of this broker",
+                &metrics.missing_replicas,
             ),
             (
                 "cluster_rack_violations",

@@ -239,7 +239,7 @@ apis! {
     /// Declares a broker permanently lost.
     OttlaDeclareBrokerLost = 20004: 0..=1, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Counts the cluster's partitions and lists the unhealthy ones.
-    OttlaDescribeHealth = 20005: 0..=1, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    OttlaDescribeHealth = 20005: 0..=2, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Returns the delivery state of a share group.
     OttlaDescribeQueues = 20006: 0..=1, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Carries a request of the schema registry's REST API.
@@ -254,6 +254,8 @@ apis! {
     OttlaBalance = 20011: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Describes and changes cluster links.
     OttlaLink = 20012: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Lets partitions continue without the data directories that they wait for.
+    OttlaAcceptLoss = 20013: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
 }
 
 /// The first key of Ottla's admin API, far above Kafka's keys and those of other vendors.

@@ -80,13 +80,14 @@ pub use activity::{OttlaDescribeActivityRequest, OttlaDescribeActivityResponse};
 pub use add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 pub use add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 pub use admin::{
-    OttlaAcknowledgeRequest, OttlaAcknowledgeResponse, OttlaCompactTopicRequest,
-    OttlaCompactTopicResponse, OttlaDeclareBrokerLostRequest, OttlaDeclareBrokerLostResponse,
-    OttlaDescribeBrokerRequest, OttlaDescribeBrokerResponse, OttlaDescribeCompactionRequest,
-    OttlaDescribeCompactionResponse, OttlaDescribeGroupLagRequest, OttlaDescribeGroupLagResponse,
-    OttlaDescribeHealthRequest, OttlaDescribeHealthResponse, OttlaDescribeQueuesRequest,
-    OttlaDescribeQueuesResponse, OttlaSchemaRegistryRequest, OttlaSchemaRegistryResponse,
-    OttlaStorageRequest, OttlaStorageResponse,
+    OttlaAcceptLossRequest, OttlaAcceptLossResponse, OttlaAcknowledgeRequest,
+    OttlaAcknowledgeResponse, OttlaCompactTopicRequest, OttlaCompactTopicResponse,
+    OttlaDeclareBrokerLostRequest, OttlaDeclareBrokerLostResponse, OttlaDescribeBrokerRequest,
+    OttlaDescribeBrokerResponse, OttlaDescribeCompactionRequest, OttlaDescribeCompactionResponse,
+    OttlaDescribeGroupLagRequest, OttlaDescribeGroupLagResponse, OttlaDescribeHealthRequest,
+    OttlaDescribeHealthResponse, OttlaDescribeQueuesRequest, OttlaDescribeQueuesResponse,
+    OttlaSchemaRegistryRequest, OttlaSchemaRegistryResponse, OttlaStorageRequest,
+    OttlaStorageResponse,
 };
 pub use alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 pub use alter_configs::{AlterConfigsRequest, AlterConfigsResponse};

@@ -1,11 +1,11 @@
 //! Implements the `/caught-up` check: whether this broker has caught up since it started and still
 //! works, so that a rolling restart can move on to the next broker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_base::ids::{Offset, PartitionId};
+use ottla_base::ids::{Offset, PartitionId, ReplicaId};
 use ottla_controller::ControllerHandle;
 use ottla_raft::Node;
 use ottla_raft::liveness::BrokerHealth;
@@ -73,7 +73,7 @@ impl CatchUpCheck {
         leaders.refresh(&self.node, &self.controller).await;
         left.retain(|id, target| {
             *target = target.or_else(|| Some(leaders.get(*id)?.end));
-            !(self.is_in_sync(*id) && self.has_reached(*id, *target))
+            !(self.is_excused(*id) || self.is_in_sync(*id) && self.has_reached(*id, *target))
         });
 
         let Some(first) = left.keys().next() else {
@@ -88,6 +88,18 @@ impl CatchUpCheck {
             left.len(),
             name.as_deref().unwrap_or("the cluster metadata")
         ))
+    }
+
+    /// Returns whether a partition has not been able to take a write since the grace period. That
+    /// keeps all its followers behind, and no restart can help.
+    fn is_excused(&self, id: PartitionId) -> bool {
+        let can_write =
+            |it: &&ReplicaId| self.node.is_alive(it.broker) && self.node.can_write(it.broker);
+        let is_stuck =
+            |set: &BTreeSet<ReplicaId>| 2 * set.iter().filter(can_write).count() <= set.len();
+        self.started.elapsed() > UNAVAILABLE_GRACE_PERIOD
+            && (self.replicas.get(id))
+                .is_some_and(|it| it.group().members().voters.iter().any(is_stuck))
     }
 
     fn has_reached(&self, id: PartitionId, target: Option<Offset>) -> bool {
@@ -123,9 +135,11 @@ impl CatchUpCheck {
         else {
             return is_late;
         };
+        let voters = replica.group().members().voters;
 
         // A replica that replaces a lost one becomes a voter only after it has caught up.
-        let is_voter = matches!(replica.group().members().voters.as_slice(), [voters] if voters.contains(&replica.group().me()));
+        let is_voter = voters.iter().all(|set| set.contains(&replica.group().me()))
+            && (voters.len() == 1 || is_late && !voters.is_empty());
         is_voter
             && self.controller.read(|it| it.holders(id).contains(&me))
             && !self.node.behind(id).contains(&me)
@@ -137,7 +151,8 @@ impl CatchUpCheck {
         let group = self.controller.group();
         let members = group.members();
         let [voters] = members.voters.as_slice() else {
-            return false;
+            // All brokers see the same joint membership.
+            return is_late;
         };
         let replaces_voter = voters.iter().any(|voter| voter.broker == group.me().broker);
         let brokers = self.controller.read(ClusterMetadata::broker_count);

@@ -2,17 +2,22 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, PartitionId, ReplicaId};
 use ottla_controller::ControllerHandle;
 use ottla_metrics::{ClusterStats, Metrics, ReplicationLag};
 use ottla_raft::Node;
+use ottla_raft::node::cluster_clock::ClusterClock;
 use ottla_replica::ReplicaSet;
 use ottla_server::cluster_health::has_controller_rack_violation;
 use ottla_server::scan_cache::{PartitionsVersion, ScanCache, Scanned};
 use ottla_state::metadata::ClusterMetadata;
 
 use crate::partition_scan::{PartitionScan, SLICE_PARTITIONS};
+
+/// Scrapes probe the disk this often, so that the alerts notice an idle disk that has stalled.
+const DISK_PROBE_INTERVAL: Duration = Duration::from_secs(30);
 
 fn count(of: usize) -> u64 {
     u64::try_from(of).expect("a count fits in u64")
@@ -94,10 +99,15 @@ impl ClusterMetricsCollector {
 
     fn count_health(&self) {
         let (node, gauges) = (&self.node, &self.metrics.health);
+        node.probe_disk(DISK_PROBE_INTERVAL);
+        let skew = node.clock().and_then(ClusterClock::skew_ms);
+        gauges.clock_skew_seconds.set(skew.unwrap_or(0) / 1000);
+        let missing = self.controller.read(|it| it.missing_count(node.me()));
         let racks = self.controller.read(ClusterMetadata::rack_violations);
         let has_violation = has_controller_rack_violation(&self.controller);
         for (gauge, value) in [
             (&gauges.poor_links, node.poor_links().len()),
+            (&gauges.missing_replicas, missing),
             (&gauges.rack_violations, racks.partitions),
             (&gauges.manual_rack_violations, racks.manual),
             (
@@ -125,7 +135,7 @@ impl ClusterMetricsCollector {
         let mut writable = self.reachable();
         writable.retain(|broker| !self.node.health(*broker).is_disk_stalled);
         let mut healthy = writable.clone();
-        healthy.retain(|broker| !self.node.health(*broker).is_degraded());
+        healthy.retain(|broker| self.node.can_write(*broker));
         let mut scanned = self.count_local(&healthy).await;
         scanned.value.partitions_leaderless = count(self.count_leaderless(&writable).await);
         scanned
@@ -154,7 +164,9 @@ impl ClusterMetricsCollector {
             self.controller.read(|controller| {
                 for (id, has_lag) in led {
                     let mut replicas = controller.replicas(id).unwrap_or_default().iter();
-                    let has_offline = replicas.any(|it| !healthy.contains(&it.broker));
+                    let has_offline = replicas.any(|it| {
+                        !healthy.contains(&it.broker) || controller.is_missing(id, it.broker)
+                    });
                     let moving = controller.pending_reassignment(id);
                     let is_adding = moving.is_some_and(|it| !it.adding.is_empty());
                     // Unlike a requested reassignment, a rebuild has no original replicas to roll
@@ -202,7 +214,7 @@ fn lacks_majority(
     let voters = staying.chain(removing);
     let unreachable = voters
         .clone()
-        .filter(|voter| !reachable.contains(&voter.broker))
+        .filter(|it| !reachable.contains(&it.broker) || controller.is_missing(id, it.broker))
         .count();
     unreachable > 0 && unreachable * 2 >= voters.count()
 }

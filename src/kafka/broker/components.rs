@@ -4,7 +4,6 @@ mod background;
 mod context;
 mod storage;
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -22,6 +21,8 @@ use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_queue::{QueueSettings, Queues};
 use ottla_raft::liveness::Timing;
+use ottla_raft::node::cluster_clock::ClusterClock;
+use ottla_raft::node::directory_witness::DirectoryWitness;
 use ottla_raft::{Node, Peers};
 use ottla_rpc::Peer;
 use ottla_security::Security;
@@ -32,6 +33,8 @@ use rand::{Rng, SeedableRng};
 use storage::{open_data_dir, start_flusher};
 
 use crate::bootstrap;
+use crate::directory::check::DirectoryCheck;
+use crate::directory::exchange::Directories;
 use crate::env::{Env, Tuning};
 use crate::error::BrokerError;
 use crate::failure_timeout;
@@ -63,8 +66,8 @@ impl BrokerComponents {
         (tuning, store): (Tuning, Option<Arc<dyn ObjectStore>>),
         listeners: &Listeners,
         security: Arc<Security>,
-        port: Option<&registration::InterBrokerPort>,
-        is_new: bool,
+        (port, clock): (Option<&registration::InterBrokerPort>, &Arc<ClusterClock>),
+        (is_new, earlier_peers): (bool, &[Peer]),
     ) -> Result<Self, BrokerError> {
         let mut random = StdRng::seed_from_u64(env.seed);
         let ids = (random_kafka_id(&mut random), random_kafka_id(&mut random));
@@ -72,18 +75,22 @@ impl BrokerComponents {
         let may_found = |level| {
             listeners.check_can_bootstrap(config, port.is_some_and(|port| port.is_public), level)
         };
-        let (founding, known) = bootstrap::find_cluster(
-            env,
-            port,
-            is_new,
-            ids,
-            &endpoints,
-            tuning.bootstrap_version,
-            may_found,
-        )
-        .await?;
+        let version = tuning.bootstrap_version;
+        let (founding, mut known) =
+            bootstrap::find_cluster(env, port, is_new, ids, &endpoints, version, may_found).await?;
 
-        let (home, journal, page_cache_topics) = open_data_dir(config, env, founding).await?;
+        let (mut home, journal, page_cache_topics) = open_data_dir(config, env, founding).await?;
+        let directories = Directories::open(&home.identity, &journal, env.flaws);
+        if let Some(port) = port {
+            port.handler.report_on(&directories);
+        }
+        if let Some(port) = port.filter(|_| !is_new) {
+            let check = DirectoryCheck::new(env, port, &directories, &endpoints, earlier_peers);
+            let checked = Box::pin(check.run(&mut home)).await;
+            known = checked.inspect_err(|_| home.record_if_sync_failed())?;
+        }
+
+        let home = Arc::new(home);
         let (metrics, clean) = (metrics(config, env, &home, &security), home.was_clean());
         let flusher = start_flusher(env, tuning, &home, &metrics, random.random())
             .await?
@@ -100,7 +107,7 @@ impl BrokerComponents {
             &home,
             port,
             &known,
-            &tasks,
+            (&tasks, &directories.witness, clock),
             (had_long_leases, inherited),
         )?;
         let inherited_until = had_long_leases.then(|| node.inherit_long_leases());
@@ -122,13 +129,8 @@ impl BrokerComponents {
         upgrade::enable_features_when_supported(&node, &controller, &tasks);
         if port.is_some() {
             let (node, controller) = (Arc::clone(&node), Arc::clone(&controller));
-            let disk = Arc::clone(&env.disk);
-            tasks.spawn(long_leases::grant_when_needed(
-                node,
-                controller,
-                disk,
-                inherited_until,
-            ));
+            let grant = long_leases::grant_when_needed;
+            tasks.spawn(grant(node, controller, env.disk.clone(), inherited_until));
         }
 
         let replicas = Arc::default();
@@ -161,6 +163,7 @@ impl BrokerComponents {
             settings,
         });
         let schema_bytes = usize::try_from(config.limits.schema_memory_bytes).unwrap_or(usize::MAX);
+        let left_clean = clean.then(|| journal.groups());
         let partitions = Partitions {
             archive,
             links: Arc::default(),
@@ -174,13 +177,10 @@ impl BrokerComponents {
                 &env.clock,
             ),
             directory: DirectoryId(home.identity.directory()),
+            directories,
             data_dir: config.broker.data_dir.clone(),
             disk: Arc::clone(&env.disk),
-            left_clean: Mutex::new(if clean {
-                journal.groups().into_iter().collect()
-            } else {
-                BTreeSet::new()
-            }),
+            left_clean: Mutex::new(left_clean.into_iter().flatten().collect()),
             journal,
             flusher,
             page_cache_topics,
@@ -267,6 +267,11 @@ impl BrokerComponents {
                 .try_for_each(|log| log.close_cleanly())
         })
         .await?;
+        let witness = &self.partitions.directories.witness;
+        if witness.has_news() {
+            // It is only evidence, and a failed sync shows below.
+            drop(witness.store().await);
+        }
         journal.sync_all(Box::new(move |outcome| drop(tell.send(outcome))));
         let synced = synced.await.map_err(|_| DiskStopped)?;
 
@@ -326,7 +331,7 @@ fn start_node(
     home: &DataDir,
     port: Option<&registration::InterBrokerPort>,
     known: &[Peer],
-    tasks: &Tasks,
+    (tasks, witness, clock): (&Tasks, &Arc<DirectoryWitness>, &Arc<ClusterClock>),
     (had_long_leases, inherited): (bool, Timing),
 ) -> Result<Arc<Node>, BrokerError> {
     let (me, beats) = (config.broker.id, port.map(|port| port.beats.handle()));
@@ -341,6 +346,7 @@ fn start_node(
     let node = Node::new(me, peers, env.seed.rotate_left(17), env.flaws);
     node.set_timing(failure_timeout::configured(config), inherited);
     node.watch_disk(&env.disk);
+    node.watch_machine(witness, clock);
     // Avoid heartbeats to every broker of a large cluster while the controller's state is loading.
     // The directory of a broker that has just joined has the format of the cluster version.
     let joined_version = ClusterVersion(home.identity.format_version);

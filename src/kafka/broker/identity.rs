@@ -601,6 +601,23 @@ pub fn replace(disk: &Arc<dyn Disk>, identity: &Identity) -> Result<(), Identity
     write(disk, IDENTITY, identity)
 }
 
+/// Durably changes the incarnation of the broker's controller replica.
+pub(super) fn set_controller_incarnation(
+    disk: &Arc<dyn Disk>,
+    incarnation: Incarnation,
+) -> Result<(), IdentityError> {
+    let stored = read::<Identity>(disk, IDENTITY)?.ok_or(IdentityError::Lost { what: "data" })?;
+    let controller_incarnation = incarnation.0;
+    write(
+        disk,
+        IDENTITY,
+        &Identity {
+            controller_incarnation,
+            ..stored
+        },
+    )
+}
+
 /// Returns whether the write-ahead log may have records.
 pub(super) fn uses_wal(disk: &Arc<dyn Disk>) -> Result<bool, IdentityError> {
     let stored = read::<Identity>(disk, IDENTITY)?.ok_or(IdentityError::Lost { what: "data" })?;

@@ -2,6 +2,7 @@
 //! and the simulation all use this code.
 
 mod admin_listener;
+mod admission;
 mod announcements;
 mod audit;
 mod bootstrap;
@@ -10,6 +11,7 @@ mod cluster_metrics;
 mod compaction;
 mod components;
 mod data_dir_watch;
+pub mod directory;
 mod disk_report;
 mod env;
 mod error;
@@ -34,6 +36,7 @@ pub mod repair;
 mod resource_metrics;
 mod retry;
 mod set_aside;
+mod startup;
 mod storage_metrics;
 mod tasks;
 mod topic_defaults;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use ottla_bucket::ObjectStore;
 use ottla_config::Config;
-use ottla_flush::blocking::on_disk;
-use ottla_log::disk::Lane;
+use ottla_raft::node::cluster_clock::ClusterClock;
 use ottla_security::Security;
 use ottla_server as server;
 use ottla_server::Context;
@@ -17,11 +16,10 @@ use crate::components::BrokerComponents;
 use crate::env::{Env, Tuning};
 use crate::error::BrokerError;
 use crate::health;
-use crate::identity;
 use crate::listeners::Listeners;
 use crate::partitions::reconcile::{ReconcilerState, reconcile};
 use crate::registration;
-use crate::remote_offsets;
+use crate::startup::Startup;
 use crate::upgrade;
 use crate::wal;
 
@@ -94,6 +92,11 @@ impl Broker {
         store: Option<Arc<dyn ObjectStore>>,
     ) -> Result<Self, BrokerError> {
         let (stop, stopping) = watch::channel(false);
+        let clock = ClusterClock::new(Arc::clone(&env.clock), env.flaws);
+        let env = Env {
+            clock: Arc::clone(&clock) as _,
+            ..env
+        };
         let security = Arc::new(
             Security::open(&config, &env.network, &env.clock).map_err(BrokerError::Security)?,
         );
@@ -105,19 +108,16 @@ impl Broker {
             network: Arc::clone(&security.peer_network),
             ..env
         };
-        let disk = Arc::clone(&env.disk);
-        let stored = on_disk(&env.disk, Lane::Read, move || identity::stored(&disk)).await??;
-        let port = registration::InterBrokerPort::open(&config, &env, stored.as_ref()).await?;
-        let parts = BrokerComponents::open(
-            &config,
-            &env,
-            (tuning, store),
-            &listeners,
+        let startup = Startup {
+            config: &config,
+            env: &env,
+            tuning,
+            store,
+            listeners: &listeners,
             security,
-            port.as_ref(),
-            stored.is_none(),
-        )
-        .await?;
+            clock,
+        };
+        let (parts, port) = startup.join_cluster().await?;
         let BrokerComponents {
             home,
             membership,
@@ -125,14 +125,6 @@ impl Broker {
             security,
             ..
         } = &parts;
-        parts.register_leadership_callback();
-
-        if let Some(port) = &port {
-            remote_offsets::serve(&partitions.node, &partitions.replicas);
-            membership.refresh_peers();
-            port.serve_all(membership, &partitions.transactions, &partitions.queues);
-            membership.register(port, &listeners).await?;
-        }
 
         let is_enforced = partitions
             .controller
@@ -157,11 +149,12 @@ impl Broker {
             partitions.tasks.spawn(sink.run(Arc::clone(&context)));
         }
 
+        partitions.replace_missing_replicas().await;
         partitions.replace_lost_replicas(home, &env.boot_id).await?;
         let (expel, expelled) = watch::channel(None);
         if let Some(port) = &port {
-            let (membership, me) = (Arc::clone(membership), port.handler.me());
-            let removal = crate::removal::watch(membership, me, expel.clone());
+            let me = (port.handler.me(), Arc::clone(&partitions.directories));
+            let removal = crate::removal::watch(Arc::clone(membership), me, expel.clone());
             partitions.tasks.spawn(removal);
         }
         // No replica is open yet, so none can have a config that is older than this version.

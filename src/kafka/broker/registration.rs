@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::future::{OptionFuture, join_all};
+use ottla_base::clock::Clock;
 use ottla_base::ids::{BrokerId, PartitionId, RaftIndex};
 use ottla_base::sync::Mutex;
 use ottla_config::Config;
@@ -21,6 +22,7 @@ use ottla_raft::Node;
 use ottla_raft::transport::beats::BeatThread;
 use ottla_raft::transport::service::Service;
 use ottla_replica::ReplicaSet;
+use ottla_rpc::directory_report::{DirectoryReport, Phase, Returning};
 use ottla_rpc::port::{Services, serve};
 use ottla_rpc::queue_calls::QueueHandler;
 use ottla_rpc::transaction_calls::TransactionHandler;
@@ -29,21 +31,21 @@ use ottla_rpc::{
     Peer, Quorum, calls,
 };
 use ottla_state::metadata::balance::DiskReport;
-use ottla_state::metadata::brokers::BOOTSTRAP_INCARNATION;
-use ottla_state::metadata::{
-    BROKERS_MAX, ClusterMetadata, ClusterVersion, ControllerError, DirectoryId, Endpoints,
-};
+use ottla_state::metadata::{ClusterMetadata, ClusterVersion, DirectoryId, Endpoints};
 use tokio::sync::watch;
-use tokio::task::AbortHandle;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::announcements::{Announcements, all_addresses};
 use crate::audit;
+use crate::directory::exchange::{Directories, fork_message, is_replaced, most_current};
+use crate::directory::join::JoinRequest;
 use crate::disk_report;
 use crate::env::Env;
 use crate::error::BrokerError;
 use crate::identity::{DataDir, Identity};
 use crate::listeners::Listeners;
+use crate::partitions::divergence::first_lost_entry;
 use crate::retry::WaitLogger;
 use crate::tasks::Tasks;
 
@@ -52,9 +54,6 @@ pub(super) const SEED_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a starting broker of a large cluster waits before it announces itself again. Each Hello
 /// response lists all brokers.
 const LARGE_CLUSTER_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a broker must be unreachable before a broker with the same id and a different data
-/// directory can replace it.
-const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The membership state of a broker that has joined a cluster.
 pub(super) struct Membership {
@@ -69,8 +68,18 @@ pub(super) struct Membership {
     endpoints: Endpoints,
     met: Mutex<RegisteredAddresses>,
     /// The new brokers whose Join requests are waiting here. They are registered in one entry.
-    joining: Mutex<BTreeMap<BrokerId, (DirectoryId, Endpoints)>>,
+    pub(super) joining: Mutex<BTreeMap<BrokerId, (DirectoryId, Endpoints)>>,
     tasks: Arc<Tasks>,
+}
+
+/// Why a broker could not register.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RegisterError {
+    /// The controller replica must be closed, and the directory compared with its peers again.
+    #[error("the data directory must be checked again")]
+    CheckAgain,
+    #[error(transparent)]
+    Failed(#[from] BrokerError),
 }
 
 /// The addresses of other brokers, as last read from the controller's state.
@@ -79,15 +88,6 @@ struct RegisteredAddresses {
     /// The [`ClusterMetadata::brokers_version`] at which they were read.
     version: Option<RaftIndex>,
     addresses: BTreeMap<BrokerId, String>,
-}
-
-/// Removes a broker from [`Membership::joining`] when its request completes or is canceled.
-struct PendingJoin<'a>(&'a Membership, BrokerId);
-
-impl Drop for PendingJoin<'_> {
-    fn drop(&mut self) {
-        self.0.joining.lock().remove(&self.1);
-    }
 }
 
 /// Handles RPCs from other brokers, including before this broker has joined a cluster.
@@ -99,6 +99,7 @@ pub(super) struct ClusterHandler {
     membership: OnceLock<Weak<Membership>>,
     transactions: OnceLock<Weak<Transactions>>,
     queues: OnceLock<Weak<Queues>>,
+    directories: OnceLock<Arc<Directories>>,
 }
 
 /// The open inter-broker port.
@@ -110,7 +111,7 @@ pub(super) struct InterBrokerPort {
     pub(super) handler: Arc<ClusterHandler>,
     pub(super) beats: BeatThread,
     services: watch::Sender<Services>,
-    task: AbortHandle,
+    task: JoinHandle<()>,
 }
 
 impl Drop for InterBrokerPort {
@@ -165,6 +166,7 @@ impl InterBrokerPort {
             membership: OnceLock::new(),
             transactions: OnceLock::new(),
             queues: OnceLock::new(),
+            directories: OnceLock::new(),
         };
         let handler = Arc::new(handler);
 
@@ -174,7 +176,7 @@ impl InterBrokerPort {
         });
         let beats = BeatThread::start()
             .map_err(|error| BrokerError::Cluster(format!("start a thread: {error}")))?;
-        let task = tokio::spawn(serve(listener, served, beats.handle())).abort_handle();
+        let task = tokio::spawn(serve(listener, served, beats.handle()));
         Ok(Some(Self {
             address,
             is_public,
@@ -184,6 +186,12 @@ impl InterBrokerPort {
             services,
             task,
         }))
+    }
+
+    /// Stops listening, so that the address can be bound again.
+    pub(super) async fn close(mut self) {
+        self.task.abort();
+        drop((&mut self.task).await);
     }
 
     /// Starts serving Raft traffic on the port. Called once this broker belongs to a cluster.
@@ -232,6 +240,31 @@ impl ClusterHandler {
         self.me.lock().clone()
     }
 
+    /// Starts to exchange reports about data directories.
+    pub(super) fn report_on(&self, directories: &Arc<Directories>) {
+        self.directories.get_or_init(|| Arc::clone(directories));
+    }
+
+    /// Returns this broker's report about data directories.
+    pub(super) fn report(&self) -> Option<DirectoryReport> {
+        let membership = self.membership();
+        let controller = membership.as_ref().map(|it| &*it.controller);
+        Some(self.directories.get()?.report(controller))
+    }
+
+    /// Returns the address of a running process with the id of `from`, if it is not `from`.
+    fn duplicate_of(&self, from: &Introduction) -> Option<String> {
+        let node = self.node.get()?;
+        let address = match from.broker == node.me() {
+            true => self.me().address,
+            false if node.is_alive(from.broker) => {
+                node.peers().link(from.broker)?.address().to_owned()
+            }
+            false => return None,
+        };
+        (address != from.address).then_some(address)
+    }
+
     pub(super) fn called(&self) -> Option<String> {
         self.called.lock().clone()
     }
@@ -243,6 +276,25 @@ impl ClusterHandler {
         let mut me = self.me.lock();
         change(&mut me);
         me.clone()
+    }
+
+    async fn admit(
+        &self,
+        from: Introduction,
+        endpoints: Endpoints,
+        returning: Option<Returning>,
+    ) -> JoinOutcome {
+        let (Some(membership), Some(directories)) = (self.membership(), self.directories.get())
+        else {
+            return JoinOutcome::Unavailable("the contacted broker is still starting".to_owned());
+        };
+        let join = JoinRequest {
+            from: &from,
+            endpoints: &endpoints,
+            returning,
+            directories,
+        };
+        membership.add_broker(&self.me(), &join).await
     }
 
     fn membership(&self) -> Option<Arc<Membership>> {
@@ -345,15 +397,63 @@ impl MembershipHandler for ClusterHandler {
         }
     }
 
+    fn compare_directories(
+        &self,
+        from: Introduction,
+        theirs: DirectoryReport,
+    ) -> (HelloResponse, Option<DirectoryReport>) {
+        let me = self.me();
+        let is_ours = me.cluster_id.is_some() && from.cluster_id == me.cluster_id;
+        let Some(directories) = self.directories.get().filter(|_| is_ours) else {
+            return (self.hello(from), None);
+        };
+        directories.compare(from.broker, &theirs);
+        // Without a controller leader, the caller could not register, and its old vote may be needed.
+        let membership = self.membership();
+        let membership = membership.filter(|it| it.controller.leader().is_some());
+        let replaced_by_epoch = membership.and_then(|membership| {
+            membership.controller.read(|metadata| {
+                let caller = (from.broker, from.directory);
+                let is_copy = metadata.broker(from.broker)?.directory == from.directory;
+                is_replaced(metadata, caller, theirs.controller_incarnation).then(|| {
+                    if is_copy {
+                        metadata.directory_epoch(from.broker)
+                    } else {
+                        0
+                    }
+                })
+            })
+        });
+        let is_checking = theirs.phase == Phase::Checking;
+        let report = self.report().map(|own| DirectoryReport {
+            duplicate: self.duplicate_of(&from).filter(|_| is_checking),
+            replaced_by_epoch,
+            ..own
+        });
+        // Its address must not replace that of the running broker.
+        let hello = match is_checking || replaced_by_epoch.is_some() {
+            true => HelloResponse {
+                peers: self.peers(&me),
+                me,
+                superseded: false,
+                removed: false,
+            },
+            false => self.hello(from),
+        };
+        (hello, report)
+    }
+
     fn join(&self, from: Introduction, endpoints: Endpoints) -> BoxFuture<'_, JoinOutcome> {
-        Box::pin(async move {
-            match self.membership() {
-                Some(membership) => membership.add_broker(&self.me(), &from, &endpoints).await,
-                None => {
-                    JoinOutcome::Unavailable("the contacted broker is still starting".to_owned())
-                }
-            }
-        })
+        Box::pin(self.admit(from, endpoints, None))
+    }
+
+    fn rejoin(
+        &self,
+        from: Introduction,
+        endpoints: Endpoints,
+        returning: Returning,
+    ) -> BoxFuture<'_, JoinOutcome> {
+        Box::pin(self.admit(from, endpoints, Some(returning)))
     }
 
     fn change(&self, version: RaftIndex, entry: bytes::Bytes) -> BoxFuture<'_, ChangeOutcome> {
@@ -467,119 +567,6 @@ impl Membership {
         })
     }
 
-    /// Adds a broker with an empty data directory to the cluster.
-    async fn add_broker(
-        &self,
-        me: &Introduction,
-        from: &Introduction,
-        endpoints: &Endpoints,
-    ) -> JoinOutcome {
-        if from.cluster_name != me.cluster_name {
-            return JoinOutcome::Refused(format!(
-                "the cluster is called {:?}, but cluster.name is {:?}",
-                me.cluster_name, from.cluster_name
-            ));
-        }
-
-        let in_use = |broker: BrokerId| {
-            format!(
-                "broker {broker} is already running with a different data directory: give each \
-                 broker a unique broker.id"
-            )
-        };
-        if from.broker == self.broker {
-            return JoinOutcome::Refused(in_use(from.broker));
-        }
-        let is_other = self.controller.read(|controller| {
-            controller
-                .broker(from.broker)
-                .is_some_and(|known| known.directory != from.directory)
-        });
-        // The registered broker may have just crashed, or may only be briefly unreachable. Do not
-        // replace it until the timeout has passed.
-        if is_other && !self.node.is_silent_for(from.broker, REPLACEMENT_TIMEOUT) {
-            return JoinOutcome::Unavailable(in_use(from.broker));
-        }
-
-        match self.commit_join(from, endpoints, is_other).await {
-            Ok(None) => JoinOutcome::Unavailable(in_use(from.broker)),
-            Ok(Some(forgotten)) => {
-                if forgotten {
-                    tracing::warn!(
-                        broker = from.broker.0,
-                        "a broker rejoined with an empty data directory; rebuilding its replicas"
-                    );
-                } else {
-                    tracing::info!(
-                        broker = from.broker.0,
-                        address = from.address,
-                        "a broker joined"
-                    );
-                }
-                self.refresh_peers();
-                let (controller, peers, level) = self.controller.read(|controller| {
-                    let replica = controller
-                        .broker(from.broker)
-                        .and_then(|broker| broker.controller);
-                    let known = controller.brokers().filter_map(|(id, broker)| {
-                        Some((id, broker.endpoints.as_ref()?.cluster.clone()))
-                    });
-                    (
-                        replica.map_or(BOOTSTRAP_INCARNATION, |replica| replica.incarnation),
-                        known.collect(),
-                        controller.cluster_version(),
-                    )
-                });
-                JoinOutcome::In {
-                    cluster_id: self.home.identity.cluster_id.clone(),
-                    controller,
-                    peers,
-                    level,
-                }
-            }
-            Err(ChangeError::Refused(refusal)) => JoinOutcome::Refused(refusal.message),
-            Err(error) => JoinOutcome::Unavailable(error.to_string()),
-        }
-    }
-
-    /// Registers a joining broker, together with all other new brokers that are waiting. Returns
-    /// whether the broker replaces one with a different data directory, or `None` if it would have
-    /// to although `may_replace` is not set.
-    async fn commit_join(
-        &self,
-        from: &Introduction,
-        endpoints: &Endpoints,
-        may_replace: bool,
-    ) -> Result<Option<bool>, ChangeError<ControllerError>> {
-        let own = (from.directory, endpoints.clone());
-        // A broker of this release supports every cluster version that this broker can be at, so
-        // another request may register it without checking its version.
-        let _pending = (from.newest >= ClusterVersion::NEWEST).then(|| {
-            self.joining.lock().insert(from.broker, own.clone());
-            PendingJoin(self, from.broker)
-        });
-
-        let decide = |controller: &ClusterMetadata| {
-            controller.check_joining_broker(from.newest)?;
-            controller.check_broker_limit(from.broker)?;
-            if controller.broker(from.broker).is_none() {
-                let mut waiting = self.joining.lock().clone();
-                waiting.insert(from.broker, own.clone());
-                if controller.broker_count() + waiting.len() <= BROKERS_MAX
-                    && controller.partitions_with(from.broker) == 0
-                {
-                    return Ok((controller.decide_first_joins(&waiting), Some(false)));
-                }
-            }
-            let joining = controller.decide_join(from.broker, from.directory, endpoints);
-            if joining.has_lost_data && !may_replace {
-                return Ok((Vec::new(), None));
-            }
-            Ok((joining.records, Some(joining.has_lost_data)))
-        };
-        self.controller.change(decide).await
-    }
-
     pub(super) fn endpoints(&self) -> Endpoints {
         self.endpoints.clone()
     }
@@ -641,7 +628,7 @@ impl Membership {
         port: &InterBrokerPort,
         announcements: &mut Announcements,
         waiting: &mut WaitLogger,
-    ) -> Result<(), BrokerError> {
+    ) -> Result<(), RegisterError> {
         let (me, peers) = (port.handler.me(), self.node.peers().addresses());
         let voters = self.controller.group().members().voters;
         let controllers = voters.iter().flatten().map(|voter| voter.broker);
@@ -661,7 +648,8 @@ impl Membership {
         Err(BrokerError::Cluster(format!(
             "the data directory belongs to cluster {mine}, but the broker at {address} belongs \
              to cluster {cluster}: correct cluster.seeds or broker.data_dir"
-        )))
+        ))
+        .into())
     }
 
     /// Sends Hello to `addresses`. If only brokers of other clusters respond, returns the address
@@ -672,30 +660,48 @@ impl Membership {
         mut addresses: BTreeSet<String>,
         announcements: &mut Announcements,
         waiting: &mut WaitLogger,
-    ) -> Result<Option<(String, String)>, BrokerError> {
+    ) -> Result<Option<(String, String)>, RegisterError> {
         let (node, me) = (&self.node, port.handler.me());
         addresses.remove(&me.address);
 
-        let hellos = addresses
-            .iter()
-            .map(|address| calls::hello_with(&self.network, address, &me, node.timing()));
+        let own = port.handler.report();
+        let hellos = addresses.iter().map(|address| {
+            calls::compare_directories(&self.network, address, (&me, own.as_ref()), node.timing())
+        });
         let (mut reported_peers, mut foreign_cluster, mut has_own) = (Vec::new(), None, false);
-        for (address, hello) in addresses.iter().zip(join_all(hellos).await) {
+        let hellos = join_all(hellos).await;
+        let ours = hellos
+            .iter()
+            .flatten()
+            .filter(|(it, _)| it.me.cluster_id == me.cluster_id);
+        let reports = ours.filter_map(|(_, report)| Some(((), report.as_ref()?)));
+        let is_replaced = most_current(reports).any(|(_, it)| it.replaced_by_epoch.is_some());
+        for (address, hello) in addresses.iter().zip(hellos) {
             match hello {
-                Ok(hello) if hello.me.cluster_id != me.cluster_id => {
+                Ok((hello, _)) if hello.me.cluster_id != me.cluster_id => {
                     foreign_cluster = hello
                         .me
                         .cluster_id
                         .map(|cluster| (address.clone(), cluster))
                         .or(foreign_cluster);
                 }
-                Ok(hello) if hello.me.broker != me.broker => {
+                Ok((hello, report)) if hello.me.broker != me.broker => {
                     has_own = true;
+                    if let Some((directories, report)) = port.handler.directories.get().zip(report)
+                    {
+                        directories.compare(hello.me.broker, &report);
+                        if is_replaced {
+                            return Err(RegisterError::CheckAgain);
+                        }
+                        if report.phase == Phase::Checking {
+                            continue;
+                        }
+                    }
                     if hello.superseded {
-                        return Err(self.superseded());
+                        return Err(self.superseded().into());
                     }
                     if hello.removed {
-                        return Err(self.removed());
+                        return Err(self.removed().into());
                     }
                     port.handler.check_and_add_peer(&hello.me);
                     reported_peers.extend(hello.peers);
@@ -734,6 +740,28 @@ impl Membership {
         ))
     }
 
+    fn check_registered(&self, metadata: &ClusterMetadata) -> Result<(), RegisterError> {
+        let directory = DirectoryId(self.home.identity.directory());
+        let incarnation = self.controller.group().me().incarnation;
+        match metadata.broker(self.broker).map(|it| it.directory) {
+            _ if is_replaced(metadata, (self.broker, directory), incarnation) => {
+                Err(RegisterError::CheckAgain)
+            }
+            Some(known) if known != directory => Err(self.superseded().into()),
+            None => Err(self.removed().into()),
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Fails if the controller replica has stopped because its leader lacks committed entries.
+    async fn check_not_diverged(&self) -> Result<(), BrokerError> {
+        let log = self.controller.log();
+        if self.controller.is_alive() || first_lost_entry(&self.node, log).await.is_none() {
+            return Ok(());
+        }
+        Err(BrokerError::Cluster(fork_message("the controller")))
+    }
+
     /// Waits until this broker has caught up with the controller log, then registers its addresses
     /// with the controller.
     ///
@@ -744,7 +772,8 @@ impl Membership {
         &self,
         port: &InterBrokerPort,
         listeners: &Listeners,
-    ) -> Result<(), BrokerError> {
+        (directories, clock): (&Directories, &dyn Clock),
+    ) -> Result<(), RegisterError> {
         let mut waiting = WaitLogger::default();
         let directory = DirectoryId(self.home.identity.directory());
         let (mut announcements, mut next_hello) = (Announcements::new(self.broker), Instant::now());
@@ -759,16 +788,16 @@ impl Membership {
                     next_hello = Instant::now() + LARGE_CLUSTER_POLL_INTERVAL;
                 }
             }
+            if directories.needs_check() {
+                return Err(RegisterError::CheckAgain);
+            }
+            if self.controller.leader().is_some() {
+                self.check_not_diverged().await?;
+                directories.begin_run(&self.controller, clock).await;
+            }
             if self.controller.catch_up().await {
                 self.refresh_peers();
-                let known = self
-                    .controller
-                    .read(|controller| controller.broker(self.broker).map(|it| it.directory));
-                match known {
-                    Some(known) if known != directory => return Err(self.superseded()),
-                    None => return Err(self.removed()),
-                    Some(_) => {}
-                }
+                self.controller.read(|it| self.check_registered(it))?;
 
                 // A directory restored from a backup may have an older format than the cluster
                 // version.
@@ -781,16 +810,25 @@ impl Membership {
 
                 let endpoints = self.endpoints();
                 let join = |controller: &ClusterMetadata| {
+                    self.check_registered(controller)?;
                     let mut records = controller
                         .decide_join(self.broker, directory, &endpoints)
                         .records;
-                    records.extend(listeners.registration_record(controller, self.broker)?);
+                    let listening = listeners.registration_record(controller, self.broker);
+                    records.extend(listening.map_err(BrokerError::Cluster)?);
                     Ok((records, ()))
                 };
                 match self.controller.change(join).await {
-                    Ok(()) => return Ok(()),
-                    Err(ChangeError::Refused(why)) => return Err(BrokerError::Cluster(why)),
-                    Err(error) => waiting.log_reason(&error.to_string()),
+                    Ok(()) if directories.needs_check() => return Err(RegisterError::CheckAgain),
+                    Ok(()) if directories.register_epoch(&self.controller).await => {
+                        directories.begin_run(&self.controller, clock).await;
+                        return Ok(());
+                    }
+                    Ok(()) => {
+                        waiting.log_reason("the data directory's new epoch is not recorded yet")
+                    }
+                    Err(ChangeError::Refused(error)) => return Err(error),
+                    Err(ChangeError::Unavailable(error)) => waiting.log_reason(&error.to_string()),
                 }
             } else {
                 let why = match self.controller.leader() {

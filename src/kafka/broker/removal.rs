@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use ottla_base::ids::LogId;
 use ottla_rpc::{Introduction, calls};
 use tokio::sync::watch;
 
 use crate::announcements::Announcements;
+use crate::directory::exchange::Directories;
 use crate::registration::Membership;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -19,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// they reject this one.
 pub(super) async fn watch(
     membership: Arc<Membership>,
-    me: Introduction,
+    (me, directories): (Introduction, Arc<Directories>),
     expel: watch::Sender<Option<String>>,
 ) {
     let (node, controller) = (&membership.node, &membership.controller);
@@ -34,16 +36,38 @@ pub(super) async fn watch(
         let voters = controller.group().members().voters;
         let voters: BTreeSet<_> = voters.iter().flatten().map(|it| it.broker).collect();
         let addresses = announcements.next_addresses(&[], &node.peers().addresses(), &voters);
-        let hellos = addresses
-            .iter()
-            .map(|address| calls::hello_with(&membership.network, address, &me, node.timing()));
-        for hello in join_all(hellos).await.into_iter().flatten() {
+        let own = directories.report(Some(controller));
+        let hellos = addresses.iter().map(|address| {
+            calls::compare_directories(
+                &membership.network,
+                address,
+                (&me, Some(&own)),
+                node.timing(),
+            )
+        });
+        let committed = controller.log().committed().unwrap_or_default();
+        for (hello, report) in join_all(hellos).await.into_iter().flatten() {
+            // A clone of this cluster may have the address by now. Whatever has removed this broker
+            // came after all that it has committed.
+            let last = report
+                .as_ref()
+                .map(|it| it.controller.as_ref().and_then(|it| it.last));
+            let is_newer =
+                |last: LogId| last.term >= committed.term && last.index > committed.index;
+            if last.is_some_and(|last| !last.is_some_and(is_newer)) {
+                continue;
+            }
             let why = match (hello.removed, hello.superseded) {
-                (true, _) => membership.removed(),
-                (_, true) => membership.superseded(),
+                (true, _) => membership.removed().to_string(),
+                (_, true) => membership.superseded().to_string(),
+                _ if report.is_some_and(|it| it.replaced_by_epoch.is_some()) => format!(
+                    "another process has joined as broker {} with a different data directory: stop \
+                     it, and start this one again",
+                    me.broker
+                ),
                 _ => continue,
             };
-            expel.send_replace(Some(why.to_string()));
+            expel.send_replace(Some(why));
             return;
         }
     }

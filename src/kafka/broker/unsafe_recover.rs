@@ -22,7 +22,7 @@ use ottla_state::metadata::brokers::BOOTSTRAP_INCARNATION;
 use ottla_state::metadata::loss_preview::LossOutcome;
 use ottla_state::metadata::{ClusterMetadata, record};
 
-use crate::identity::{Identity, IdentityError};
+use crate::identity::{Identity, IdentityError, InspectedDataDir};
 use crate::repair::replay_controller_log;
 use crate::{identity, wal};
 
@@ -74,7 +74,7 @@ pub enum RecoverError {
     Refused(String),
 }
 
-fn refuse<T>(why: impl Into<String>) -> Result<T, RecoverError> {
+pub(crate) fn refuse<T>(why: impl Into<String>) -> Result<T, RecoverError> {
     Err(RecoverError::Refused(why.into()))
 }
 
@@ -89,13 +89,35 @@ pub fn unsafe_recover(
     lost: &[BrokerId],
     apply: bool,
 ) -> Result<RecoveryPlan, RecoverError> {
+    recover_without(disk, (lost, &[]), apply)
+}
+
+/// Locks a data directory, and returns the lock and the directory's identity.
+pub(crate) fn usable_identity(
+    disk: &Arc<dyn Disk>,
+) -> Result<(InspectedDataDir, Identity), RecoverError> {
     let inspected = identity::inspect(disk)?;
     if let Some(problem) = inspected.problems.first() {
         return refuse(problem.clone());
     }
-    let Some(identity) = identity::stored(disk)? else {
-        return refuse("the data directory is empty");
-    };
+    match identity::stored(disk)? {
+        Some(identity) => Ok((inspected, identity)),
+        None => refuse("the data directory is empty"),
+    }
+}
+
+/// Like [`unsafe_recover`], but the controller also does without the votes of the `reverted` brokers,
+/// which keep their directories.
+///
+/// # Errors
+/// Fails like [`unsafe_recover`].
+#[doc(hidden)]
+pub fn recover_without(
+    disk: &Arc<dyn Disk>,
+    (lost, reverted): (&[BrokerId], &[BrokerId]),
+    apply: bool,
+) -> Result<RecoveryPlan, RecoverError> {
+    let (_lock, identity) = usable_identity(disk)?;
     if identity::uses_wal(disk)? {
         wal::replay(disk, &*Journal::open(Arc::clone(disk))?, Flaws::NONE)?;
     }
@@ -103,25 +125,54 @@ pub fn unsafe_recover(
     let journal = Journal::inspect(disk.as_ref())?;
     let unknown = GroupState::default();
     let group = journal.get(&PartitionId::CONTROLLER).unwrap_or(&unknown);
-    let examined = examine(disk.as_ref(), group, PartitionId::CONTROLLER)?;
-    if let Some(hole) = examined.first_hole_after_checkpoint() {
+    let stored = read_controller(disk.as_ref(), group)?;
+    if let Some(damage) = &stored.hole {
         return refuse(format!(
-            "{}: the unreadable entries may have created a topic; use another surviving broker, \
-             or restore the data directory from a backup",
-            hole.damage
+            "{damage}: the unreadable entries may have created a topic; use another surviving broker, \
+             or restore the data directory from a backup"
         ));
     }
-
-    let controller = replay_controller_log(&examined, group)
-        .map_err(|error| RecoverError::Refused(error.to_string()))?;
-    let voters = voters(&examined, group)?;
-    let plan = plan(&controller, &identity, examined.last(), (lost, &voters))?;
-    if !apply {
-        return Ok(plan);
+    if stored.voters.is_empty() {
+        return refuse("the controller log in this directory does not list any voters");
     }
-    drop(examined);
-    recover(disk, &identity, &controller, &plan)?;
+
+    let plan = plan(&stored, &identity, (lost, reverted))?;
+    if apply {
+        recover(disk, &identity, &stored.metadata, &plan)?;
+    }
     Ok(plan)
+}
+
+/// The contents of a closed controller log, including its uncommitted entries.
+pub(crate) struct StoredController {
+    pub(crate) metadata: ClusterMetadata,
+    pub(crate) last: Option<LogId>,
+    pub(crate) voters: Vec<BTreeSet<ReplicaId>>,
+    /// The first unreadable range after the checkpoint. The other fields are empty if there is one.
+    hole: Option<String>,
+}
+
+/// Reads a closed controller log. Blocks on disk I/O.
+pub(crate) fn read_controller(
+    disk: &dyn Disk,
+    group: &GroupState,
+) -> Result<StoredController, RecoverError> {
+    let examined = examine(disk, group, PartitionId::CONTROLLER)?;
+    if let Some(hole) = examined.first_hole_after_checkpoint() {
+        return Ok(StoredController {
+            metadata: ClusterMetadata::default(),
+            last: None,
+            voters: Vec::new(),
+            hole: Some(hole.damage.to_string()),
+        });
+    }
+    Ok(StoredController {
+        metadata: replay_controller_log(&examined, group)
+            .map_err(|error| RecoverError::Refused(error.to_string()))?,
+        last: examined.last(),
+        voters: voters(&examined, group)?,
+        hole: None,
+    })
 }
 
 /// Returns the controller voters according to this log. There are two sets during a joint-consensus
@@ -145,18 +196,15 @@ fn voters(
         }
     })?;
     read?;
-    newest.map_or_else(
-        || refuse("the controller log in this directory does not list any voters"),
-        Ok,
-    )
+    Ok(newest.unwrap_or_default())
 }
 
 fn plan(
-    controller: &ClusterMetadata,
+    stored: &StoredController,
     identity: &Identity,
-    last: Option<LogId>,
-    (lost, voters): (&[BrokerId], &[BTreeSet<ReplicaId>]),
+    (lost, reverted): (&[BrokerId], &[BrokerId]),
 ) -> Result<RecoveryPlan, RecoverError> {
+    let (controller, last, voters) = (&stored.metadata, stored.last, &stored.voters);
     let me = BrokerId(identity.broker_id);
     let known: BTreeSet<BrokerId> = controller.brokers().map(|(id, _)| id).collect();
     if known.is_empty() {
@@ -168,14 +216,14 @@ fn plan(
             "broker {me} owns this data directory, so it cannot be declared lost"
         ));
     }
-    if let Some(unknown_broker) = lost.difference(&known).next() {
+    if let Some(unknown_broker) = lost.iter().chain(reverted).find(|it| !known.contains(it)) {
         let names: Vec<String> = known.iter().map(ToString::to_string).collect();
         return refuse(format!(
             "there is no broker {unknown_broker}; the cluster has {}",
             names.join(", ")
         ));
     }
-    if lost.is_empty() {
+    if lost.is_empty() && reverted.is_empty() {
         return refuse("no lost brokers were specified (--lost)");
     }
 
@@ -193,7 +241,10 @@ fn plan(
         // Ignore a replica that an earlier, interrupted recovery wrote to the log.
         let is_mine =
             replica.broker != me || replica.incarnation.0 == identity.controller_incarnation;
-        !lost.contains(&replica.broker) && is_mine && now.is_none_or(|now| now == **replica)
+        !lost.contains(&replica.broker)
+            && !reverted.contains(&replica.broker)
+            && is_mine
+            && now.is_none_or(|now| now == **replica)
     };
     if voters
         .iter()

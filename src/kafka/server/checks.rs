@@ -124,7 +124,7 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
             (Describe, Cluster),
         ],
         Api::OttlaCompactTopic => &[(AlterConfigs, Topic)],
-        Api::OttlaDeclareBrokerLost => {
+        Api::OttlaDeclareBrokerLost | Api::OttlaAcceptLoss => {
             &[(AlterConfigs, Cluster), (Alter, Cluster), (Describe, Topic)]
         }
         Api::OttlaBalance | Api::OttlaLink => &[(Describe, Cluster), (Alter, Cluster)],

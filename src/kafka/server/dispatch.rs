@@ -241,6 +241,9 @@ async fn handle(
         ApiKey::OttlaDescribeHealth => run_handler(call, body, describe_health::handle).await,
         ApiKey::OttlaDescribeActivity => run_handler(call, body, describe_activity::handle).await,
         ApiKey::OttlaCompactTopic => run_handler(call, body, admin::compact_topic).await,
+        ApiKey::OttlaAcceptLoss => {
+            run_handler(call, body, crate::handlers::accept_loss::handle).await
+        }
         ApiKey::OttlaDeclareBrokerLost => run_handler(call, body, admin::declare_broker_lost).await,
     }
 }

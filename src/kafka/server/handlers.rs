@@ -3,6 +3,7 @@
 //! Handlers only translate between the wire protocol and the broker. Decisions about topics and
 //! configs are made by the controller's state machine.
 
+pub mod accept_loss;
 mod access;
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;

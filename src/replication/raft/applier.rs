@@ -648,11 +648,10 @@ impl Applier {
             SnapshotSource::AtLogStart => {
                 let (log_start, _, archive) = self.machine.marks();
                 let cleaned = self.log.cleaned();
-                let needed_from = log_start.max(archive.local_start).max(cleaned.end);
-                let (limit, purged) = (
-                    log_start.max(archive.local_start).max(cleaned.cut_limit),
-                    self.log.state().purged,
-                );
+                let deleted = log_start.max(archive.local_start);
+                let deleted = deleted.max(self.log.deleted_by_leader());
+                let needed_from = deleted.max(cleaned.end);
+                let (limit, purged) = (deleted.max(cleaned.cut_limit), self.log.state().purged);
                 self.journal
                     .snapshot(id, limit)
                     .inspect(|it| {

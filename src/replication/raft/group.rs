@@ -200,7 +200,7 @@ pub struct Group {
     id: PartitionId,
     me: ReplicaId,
     pub(super) core: Arc<Core>,
-    parts: Arc<CoreParts>,
+    pub(super) parts: Arc<CoreParts>,
     log: Arc<Log>,
     flusher: Arc<LogFlusher>,
     machine: Arc<dyn SharedMachine>,
@@ -418,6 +418,8 @@ impl Group {
             machine,
             log,
             voted: self.voted,
+            journal: Arc::clone(&self.parts.store.journal),
+            flusher: Arc::clone(&self.flusher),
             timing: self.parts.node.timing(),
         })
     }

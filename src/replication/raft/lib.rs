@@ -11,6 +11,7 @@
 
 mod ack_check;
 pub mod applier;
+mod blocked_tail;
 mod commit_wakeups;
 mod core;
 mod deprecated;

@@ -69,7 +69,7 @@ pub(super) fn self_vote(me: ReplicaId, term: u64, committed: bool) -> RaftVote {
 }
 
 /// Makes a replica start as if it had lost an election in `term`, so that it only accepts
-/// candidates of later terms. Does nothing if it has voted. Its group must not be open.
+/// candidates of later terms. Does nothing if this incarnation has voted. Its group must not be open.
 ///
 /// # Errors
 /// Fails on a journal error.
@@ -79,7 +79,28 @@ pub async fn store_initial_term(
     me: ReplicaId,
     term: Term,
 ) -> io::Result<()> {
-    if journal.group(id).vote.is_some() {
+    if let Some(vote) = journal.vote(id) {
+        let voted_for = decode_vote(&vote)?.leader_id.voted_for;
+        if voted_for.broker != me.broker || voted_for.incarnation >= me.incarnation {
+            return Ok(());
+        }
+    }
+    raise_stored_term(journal, id, me, term).await
+}
+
+/// Makes a replica start as if it had lost an election in `term`, unless it has reached that term.
+/// Its group must not be open.
+///
+/// # Errors
+/// Fails on a journal error.
+#[doc(hidden)]
+pub async fn raise_stored_term(
+    journal: &Arc<Journal>,
+    id: PartitionId,
+    me: ReplicaId,
+    term: Term,
+) -> io::Result<()> {
+    if stored_term(journal, id)?.is_some_and(|stored| stored >= term) {
         return Ok(());
     }
     let (done, durable) = tokio::sync::oneshot::channel();
@@ -88,12 +109,22 @@ pub async fn store_initial_term(
     durable.await.map_err(io::Error::other)?
 }
 
+/// Returns the term of a group's durable vote.
+///
+/// # Errors
+/// Fails if the vote cannot be decoded.
+#[doc(hidden)]
+pub fn stored_term(journal: &Journal, id: PartitionId) -> io::Result<Option<Term>> {
+    let vote = journal.vote(id).map(|it| decode_vote(&it)).transpose()?;
+    Ok(vote.map(|it| Term(it.leader_id.term)))
+}
+
 /// One group's log storage.
 #[derive(Clone)]
 pub struct LogStore {
     id: PartitionId,
     log: Arc<Log>,
-    journal: Arc<Journal>,
+    pub(super) journal: Arc<Journal>,
     flusher: Arc<LogFlusher>,
     /// Whether the error about a follower that cannot catch up has already been logged.
     said_unsent: Arc<AtomicBool>,

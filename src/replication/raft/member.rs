@@ -8,9 +8,10 @@ use futures::{FutureExt, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
-use ottla_base::ids::{BrokerId, RaftIndex, ReplicaId, Term};
+use ottla_base::ids::{BrokerId, Offset, RaftIndex, ReplicaId, Term};
 use ottla_base::sync::Mutex;
-use ottla_flush::flusher::FlushCallback;
+use ottla_flush::flusher::{FlushCallback, LogFlusher};
+use ottla_log::journal::Journal;
 use ottla_log::{Checkpoint, Log, LogError};
 use ottla_net::BoxFuture;
 
@@ -18,6 +19,7 @@ use crate::applier::decode_stored_membership;
 use crate::core::{Core, CoreGuard, Metrics, Raft, Stopped};
 use crate::direct::CorePermit;
 use crate::divergence::contradicted_entry;
+use crate::log_store::stored_term;
 use crate::reserve::{Purpose, reserve, reserve_for_coordinator};
 use crate::settings::VOTE_TIMEOUT;
 use crate::shared_machine::SharedMachine;
@@ -31,6 +33,8 @@ pub(super) struct GroupMember {
     pub(super) core: Arc<Core>,
     pub(super) machine: Arc<dyn SharedMachine>,
     pub(super) log: Arc<Log>,
+    pub(super) journal: Arc<Journal>,
+    pub(super) flusher: Arc<LogFlusher>,
     pub(super) voted: Option<Term>,
     pub(super) timing: crate::liveness::Timing,
 }
@@ -123,6 +127,25 @@ impl ReplicaHandle for GroupMember {
             alive: standing.alive && self.core.is_healthy(),
             ..standing
         }
+    }
+
+    fn acknowledged_by(&self, follower: ReplicaId, term: Term) -> Option<RaftIndex> {
+        self.core.metrics(|metrics| {
+            let held = (*metrics.replication.as_ref()?.get(&follower)?)?;
+            (metrics.vote.leader_id.term == term.0).then(|| RaftIndex(held.index()))
+        })
+    }
+
+    fn has_lost(&self, acknowledged: RaftIndex, term: Term) -> bool {
+        // A later leader may have truncated the log, so read the term after the log.
+        self.log.state().last.map(|it| it.index) < Some(acknowledged)
+            && !self.flusher.is_page_cache()
+            && stored_term(&self.journal, self.log.id()).is_ok_and(|voted| voted <= Some(term))
+    }
+
+    fn deleted_upto(&self) -> Offset {
+        let (log_start, _, archive) = self.machine.marks();
+        log_start.max(archive.local_start)
     }
 
     fn has_applied(&self, index: RaftIndex) -> bool {

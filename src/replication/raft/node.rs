@@ -2,7 +2,9 @@
 //! detector's decisions.
 
 mod awake;
+pub mod cluster_clock;
 mod demand;
+pub mod directory_witness;
 mod election_requests;
 mod followers;
 mod full_disks;
@@ -21,6 +23,7 @@ mod votes;
 mod watchdog;
 
 pub use followers::FollowerVersion;
+pub use full_disks::Refusals;
 pub use leases::CachedLease;
 pub use serving::ServingHook;
 pub use state::Node;

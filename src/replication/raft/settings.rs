@@ -49,6 +49,8 @@ pub(super) fn raft_config(id: PartitionId, restores_leader: bool, timing: Timing
         // Leader restore is unsafe after a restart: a leader that lost its unsynced tail would
         // reuse its term and log ids, and acknowledged entries would diverge.
         enable_leader_restore: Some(restores_leader),
+        // Otherwise, a follower that has lost entries would stay in sync and never catch up.
+        allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: 0,
         purge_batch_size: 1,

@@ -608,10 +608,23 @@ impl Replica {
 
     /// Returns whether full disks on followers would prevent a new batch from reaching a majority.
     pub fn has_full_followers(&self) -> bool {
-        self.published
-            .node
-            .full_disks
-            .block_majority(self.group.me().broker, || self.group.members().voters)
+        let node = &self.published.node;
+        let can_write = |broker| node.is_alive(broker) && node.can_write(broker);
+        (node.full_disks).block_majority_of(node.me(), || self.group.members().voters, can_write)
+    }
+
+    /// Closes a leader like [`Self::close`], and drops the entries of `term` that are not committed.
+    /// Returns whether there were any.
+    ///
+    /// # Errors
+    /// Fails if the log cannot be truncated.
+    #[doc(hidden)]
+    pub async fn close_without_tail(&self, term: Term) -> std::io::Result<bool> {
+        self.published.node.close(self.id);
+        self.published.marks.update(|marks| marks.term = None);
+        let dropped = self.group.stop_without_tail(term).await;
+        self.close().await;
+        dropped
     }
 
     /// Stops the replica. Pending requests fail with a retriable error.

@@ -21,6 +21,7 @@ use ottla_state::metadata::{ClusterVersion, DirectoryId, Endpoints};
 
 pub use crate::call_failed::CallFailed;
 use crate::call_failed::call_with_timeout;
+use crate::directory_report::{DirectoryReport, Phase, Returning};
 use crate::membership_service::{introduction, put_introduction};
 use crate::messages::{
     ChangeOutcome, ElectionOutcome, HelloResponse, Introduction, JoinOutcome, Peer, Quorum,
@@ -84,21 +85,46 @@ pub fn hello_with<'a>(
     me: &'a Introduction,
     timing: Timing,
 ) -> BoxFuture<'a, Result<HelloResponse, CallFailed>> {
-    Box::pin(async move {
-        let link = temporary_link(network, address, "")?;
-        let request = link.request(proto::HelloRequest {
-            me: Some(put_introduction(me)),
-        });
-        let reply =
-            call_with_timeout(timing.extend(HELLO_TIMEOUT), client(&link).hello(request)).await?;
-        let me = introduction(reply.me).map_err(CallFailed)?;
-        Ok(HelloResponse {
-            me,
-            peers: peers(reply.peers),
-            superseded: reply.superseded,
-            removed: reply.removed,
-        })
-    })
+    let timeout = timing.extend(HELLO_TIMEOUT);
+    Box::pin(async move { Ok(hello_within(network, address, (me, None), timeout).await?.0) })
+}
+
+/// Like [`hello_with`], but also exchanges directory reports. An older broker returns none. One that
+/// is still checking its own directory waits only half as long, because that delays its start.
+///
+/// # Errors
+/// Fails like [`hello`].
+#[doc(hidden)]
+pub fn compare_directories<'a>(
+    network: &'a Arc<dyn Network>,
+    address: &'a str,
+    (me, report): (&'a Introduction, Option<&'a DirectoryReport>),
+    timing: Timing,
+) -> BoxFuture<'a, Result<(HelloResponse, Option<DirectoryReport>), CallFailed>> {
+    let is_checking = report.is_some_and(|it| it.phase == Phase::Checking);
+    let timeout = timing.extend(HELLO_TIMEOUT / if is_checking { 2 } else { 1 });
+    Box::pin(hello_within(network, address, (me, report), timeout))
+}
+
+async fn hello_within(
+    network: &Arc<dyn Network>,
+    address: &str,
+    (me, report): (&Introduction, Option<&DirectoryReport>),
+    timeout: Duration,
+) -> Result<(HelloResponse, Option<DirectoryReport>), CallFailed> {
+    let link = temporary_link(network, address, "")?;
+    let request = link.request(proto::HelloRequest {
+        me: Some(put_introduction(me)),
+        report: report.map(DirectoryReport::to_wire),
+    });
+    let reply = call_with_timeout(timeout, client(&link).hello(request)).await?;
+    let hello = HelloResponse {
+        me: introduction(reply.me).map_err(CallFailed)?,
+        peers: peers(reply.peers),
+        superseded: reply.superseded,
+        removed: reply.removed,
+    };
+    Ok((hello, reply.report.and_then(DirectoryReport::from_wire)))
 }
 
 /// Asks the broker at `address` to add this broker to its cluster.
@@ -112,6 +138,21 @@ pub fn join<'a>(
     me: &'a Introduction,
     endpoints: &'a Endpoints,
 ) -> BoxFuture<'a, Result<JoinOutcome, CallFailed>> {
+    join_as(network, (address, cluster), me, endpoints, None)
+}
+
+/// Like [`join`], but also for a directory that is `returning`.
+///
+/// # Errors
+/// Fails like [`join`].
+#[doc(hidden)]
+pub fn join_as<'a>(
+    network: &'a Arc<dyn Network>,
+    (address, cluster): (&'a str, &'a str),
+    me: &'a Introduction,
+    endpoints: &'a Endpoints,
+    returning: Option<Returning>,
+) -> BoxFuture<'a, Result<JoinOutcome, CallFailed>> {
     Box::pin(async move {
         let link = temporary_link(network, address, cluster)?;
         let request = link.request(proto::JoinRequest {
@@ -119,6 +160,7 @@ pub fn join<'a>(
             kafka_host: endpoints.kafka_host.clone(),
             kafka_port: endpoints.kafka_port.into(),
             rack: endpoints.rack.clone(),
+            returning: returning.map(Returning::to_wire),
         });
         let reply = call_with_timeout(JOIN_TIMEOUT, client(&link).join(request)).await?;
         Ok(match reply.outcome.ok_or_else(empty)? {

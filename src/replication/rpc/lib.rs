@@ -12,6 +12,7 @@
 pub mod bootstrap;
 mod call_failed;
 pub mod calls;
+pub mod directory_report;
 pub mod membership_service;
 mod messages;
 pub mod port;

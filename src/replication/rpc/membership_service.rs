@@ -14,6 +14,7 @@ use ottla_raft::transport::{proto, wire};
 use ottla_state::metadata::{ClusterVersion, DirectoryId, Endpoints};
 use tonic::{Request, Response, Status};
 
+use crate::directory_report::{DirectoryReport, Returning};
 use crate::messages::{
     ChangeOutcome, ElectionOutcome, HelloResponse, Introduction, JoinOutcome, MembershipHandler,
     PROTOCOL, Quorum, QuorumMember,
@@ -126,19 +127,25 @@ impl Membership for MembershipService {
         &self,
         request: Request<proto::HelloRequest>,
     ) -> Result<Response<proto::HelloReply>, Status> {
-        let from = introduction(request.into_inner().me).map_err(Status::invalid_argument)?;
+        let request = request.into_inner();
+        let from = introduction(request.me).map_err(Status::invalid_argument)?;
+        let (hello, report) = match request.report.and_then(DirectoryReport::from_wire) {
+            Some(report) => self.handler.compare_directories(from, report),
+            None => (self.handler.hello(from), None),
+        };
         let HelloResponse {
             me,
             peers,
             superseded,
             removed,
-        } = self.handler.hello(from);
+        } = hello;
         let me = Some(put_introduction(&me));
         Ok(Response::new(proto::HelloReply {
             me,
             peers: put_peers(peers),
             superseded,
             removed,
+            report: report.as_ref().map(DirectoryReport::to_wire),
         }))
     }
 
@@ -163,7 +170,11 @@ impl Membership for MembershipService {
             kafka_port,
             rack: request.rack,
         };
-        let outcome = match self.handler.join(from, endpoints).await {
+        let joining = match request.returning.map(Returning::from_wire) {
+            Some(returning) => self.handler.rejoin(from, endpoints, returning),
+            None => self.handler.join(from, endpoints),
+        };
+        let outcome = match joining.await {
             JoinOutcome::In {
                 cluster_id,
                 controller,

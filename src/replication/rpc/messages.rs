@@ -8,6 +8,7 @@ use ottla_net::BoxFuture;
 use ottla_state::metadata::balance::DiskReport;
 use ottla_state::metadata::{ClusterVersion, DirectoryId, Endpoints};
 
+use crate::directory_report::{DirectoryReport, Returning};
 use crate::queue_calls::QueueHandler;
 use crate::transaction_calls::TransactionHandler;
 
@@ -133,6 +134,20 @@ pub trait MembershipHandler: Send + Sync + 'static {
     fn hello(&self, from: Introduction) -> HelloResponse;
     /// Adds a broker to the cluster, or readmits a returning broker.
     fn join(&self, from: Introduction, endpoints: Endpoints) -> BoxFuture<'_, JoinOutcome>;
+    /// Like [`Self::hello`], but also compares what both brokers know about their data directories.
+    #[doc(hidden)]
+    fn compare_directories(
+        &self,
+        from: Introduction,
+        _report: DirectoryReport,
+    ) -> (HelloResponse, Option<DirectoryReport>) {
+        (self.hello(from), None)
+    }
+    /// Like [`Self::join`], for a directory that has been registered before.
+    #[doc(hidden)]
+    fn rejoin(&self, _: Introduction, _: Endpoints, _: Returning) -> BoxFuture<'_, JoinOutcome> {
+        Box::pin(async { JoinOutcome::Unavailable("it takes no directory back".to_owned()) })
+    }
     /// Commits an encoded metadata change that another broker computed from the state at `version`.
     fn change(&self, version: RaftIndex, entry: bytes::Bytes) -> BoxFuture<'_, ChangeOutcome>;
     /// Returns the applied index if this broker is the controller leader. The index covers all

@@ -82,6 +82,7 @@ pub struct Flusher {
     pub replay_bytes: Arc<AtomicU64>,
     /// Tracks whether the disk is full.
     pub room: DiskFull,
+    was_written: AtomicBool,
 }
 
 impl Flusher {
@@ -100,7 +101,14 @@ impl Flusher {
             logs,
             replay_bytes,
             room,
+            was_written: AtomicBool::new(false),
         })
+    }
+
+    /// Returns whether any log has been appended to since the last call.
+    #[doc(hidden)]
+    pub fn take_written(&self) -> bool {
+        self.was_written.swap(false, Ordering::Relaxed)
     }
 
     /// Returns the broker's metrics.
@@ -372,6 +380,10 @@ impl LogFlusher {
         must_sync: bool,
         done: FlushCallback,
     ) {
+        // All shards share the flag, so it is written only when it changes.
+        if !self.flusher.was_written.load(Ordering::Relaxed) {
+            self.flusher.was_written.store(true, Ordering::Relaxed);
+        }
         if self.flusher.is_dead() {
             return done(Err(sync_failed_error()));
         }

@@ -45,6 +45,7 @@ use crate::journal::state::{DeferredUpdates, Groups};
 use crate::removal::RemovalQueue;
 use crate::serial_jobs::SerialJobs;
 use crate::synced_dirs::{SHARED_SYNC_LOGS_MIN, SyncedDirs};
+use crate::witness::Witness;
 
 /// A completion callback, called once after the value is synced or with the error that prevented
 /// it. `ErrorKind::StorageFull` means that the value was not written but the journal is still
@@ -205,6 +206,35 @@ impl Journal {
     #[must_use]
     pub fn vote(&self, id: PartitionId) -> Option<Bytes> {
         self.queue().groups.0.get(&id)?.vote.clone()
+    }
+
+    /// Writes a record that changes nothing, and calls `done` after the sync.
+    #[doc(hidden)]
+    pub fn probe(self: &Arc<Self>, done: JournalCallback) {
+        self.submit(Request::Record(Record::Format(frame::FORMAT_VERSION)), done);
+    }
+
+    /// Returns the last state passed to [`Journal::put_witness`] that is durable.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn witness(&self) -> Option<Arc<Witness>> {
+        let queue = self.queue();
+        queue
+            .groups
+            .0
+            .get(&PartitionId::CONTROLLER)?
+            .witness
+            .clone()
+    }
+
+    /// Stores the directory's write count and those of its peers, and calls `done` after the sync.
+    #[doc(hidden)]
+    pub fn put_witness(self: &Arc<Self>, witness: Witness, done: JournalCallback) {
+        self.put(
+            PartitionId::CONTROLLER,
+            Change::Witness(Arc::new(witness)),
+            done,
+        );
     }
 
     /// Returns [`GroupState::committed`] without copying the rest of the group's state.

@@ -65,6 +65,7 @@ mod time_tests;
 mod trim;
 mod unflushed;
 pub mod wal;
+pub mod witness;
 
 pub use aborted_index::AbortedTxn;
 pub use append::{has_reserve_left, is_disk_full, space_for_batches};

@@ -9,6 +9,7 @@
 //! `shared`, but not in the opposite order.
 
 use std::collections::VecDeque;
+use std::sync::atomic::AtomicI64;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -173,6 +174,7 @@ pub struct Log {
     pub(super) damage_handler: OnceLock<Box<dyn CorruptionHandler>>,
     /// The period of the latest [`Log::expire_verifications`].
     pub(super) read_period: AtomicU64,
+    pub(super) deleted_by_leader: AtomicI64,
 }
 
 pub(super) struct Writer {
@@ -244,6 +246,7 @@ impl Log {
             loaded: Mutex::default(),
             damage_handler: OnceLock::new(),
             read_period: AtomicU64::new(0),
+            deleted_by_leader: AtomicI64::new(0),
         }
     }
 

@@ -33,6 +33,8 @@ mod links;
 pub mod loss_preview;
 pub mod lost_majority;
 pub mod membership;
+mod missing;
+mod missing_replicas;
 pub mod names;
 mod pending_reassignment;
 mod queue_registry;
@@ -59,10 +61,12 @@ pub use cluster_version::ClusterVersion;
 pub use coordinators::CoordinatorKind;
 pub use error::{ControllerError, ErrorKind};
 pub use membership::PendingReassignment;
+pub use missing_replicas::MissingReplica;
 pub use queue_registry::{
     DeadLetterOwner, GroupSettings, QueueChange, QueueRegistry, Subscription,
 };
 pub use racks::RackViolations;
+pub use record::{Arrival, DirectoryChange};
 pub use record::{DirectoryId, Endpoints, Record, Resource, Topic};
 pub use state::{
     BROKERS_MAX, Broker, ClusterMetadata, PARTITIONS_MAX, PARTITIONS_PER_REQUEST_MAX,

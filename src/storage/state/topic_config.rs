@@ -585,6 +585,9 @@ pub struct TopicConfig {
     pub compression_level: Option<i32>,
     /// `ottla.durability`.
     pub durability: Durability,
+    /// `unclean.leader.election.enable`.
+    #[doc(hidden)]
+    pub accepts_loss: bool,
     /// `flush.messages`.
     pub flush_messages: i64,
     /// `flush.ms`.
@@ -662,6 +665,7 @@ impl TopicConfig {
                 "page-cache" => Durability::PageCache,
                 _ => Durability::Fsync,
             },
+            accepts_loss: text("unclean.leader.election.enable").eq_ignore_ascii_case("true"),
             flush_messages: number("flush.messages"),
             flush_ms: number("flush.ms"),
             accepts_dead_letters: text(DEAD_LETTER_ENABLE).eq_ignore_ascii_case("true"),

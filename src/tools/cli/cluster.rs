@@ -1,5 +1,6 @@
 //! `ottla cluster ...`: cluster administration commands.
 
+mod accept_loss;
 mod backup;
 mod balance;
 mod can_stop;
@@ -34,6 +35,7 @@ enum Command {
     Config(ottla_client_commands::broker::config::Args),
     Info(info::Args),
     CanStop(can_stop::Args),
+    AcceptLoss(accept_loss::Args),
     UnsafeRecover(unsafe_recover::Args),
     Drain(drain::Args),
     Balance(balance::Args),
@@ -68,6 +70,7 @@ pub fn run(args: &Args) -> Exit {
         Command::Erase(args) => connect::run(erase::run(args)),
         Command::Certs(args) => connect::finish(certs::run(args)),
         Command::Partitions(args) => ottla_client_commands::partition::run(args),
+        Command::AcceptLoss(args) => accept_loss::run(args),
         Command::UnsafeRecover(args) => unsafe_recover::run(args),
     }
 }

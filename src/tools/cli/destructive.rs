@@ -61,7 +61,7 @@ mod tests {
         bench: produce latency transactions
         bench groups: commit heartbeat join fill crowd
         broker config: set delete
-        cluster: unsafe-recover remove upgrade verify restore erase
+        cluster: accept-loss unsafe-recover remove upgrade verify restore erase
         cluster config: set delete
         group: reset delete delete-offsets import
         link: promote failover reverse rollback resync delete

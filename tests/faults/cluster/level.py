@@ -18,7 +18,7 @@ from .forming import TOPIC, all_there, say, write
 from .records import Settings
 
 PATIENCE = 60.0
-NEWEST = 16
+NEWEST = 17
 """The highest level that this version knows."""
 QUEUES_FROM = 7
 """The first cluster version with share groups."""

@@ -63,7 +63,7 @@ fn reported_features_depend_on_the_api_versions_request_version() {
     let turned_on = vec![
         (group.clone(), 1..=1),
         (metadata.clone(), 33..=33),
-        (level.clone(), 16..=16),
+        (level.clone(), 17..=17),
         (share.clone(), 2..=2),
         (streams.clone(), 1..=1),
         (transaction.clone(), 2..=2),
@@ -71,9 +71,9 @@ fn reported_features_depend_on_the_api_versions_request_version() {
     assert_eq!(
         told(3),
         (
-            vec![(metadata.clone(), 7..=33), (level.clone(), 1..=16)],
+            vec![(metadata.clone(), 7..=33), (level.clone(), 1..=17)],
             turned_on.clone(),
-            17
+            18
         ),
         "old clients fail on a level of 0"
     );
@@ -83,13 +83,13 @@ fn reported_features_depend_on_the_api_versions_request_version() {
             vec![
                 (group, 0..=1),
                 (metadata, 7..=33),
-                (level, 1..=16),
+                (level, 1..=17),
                 (share, 0..=2),
                 (streams, 0..=1),
                 (transaction, 0..=2)
             ],
             turned_on,
-            17
+            18
         )
     );
 }

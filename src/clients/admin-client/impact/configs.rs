@@ -284,7 +284,10 @@ impl Inspector<'_> {
             let effect = format!("{}, which {outcome}", loss.describe(&named));
             self.impact.effects.push(effect);
         }
-        if losses.keys().any(|it| *it != Loss::Backup) {
+        if losses
+            .keys()
+            .any(|it| !matches!(it, Loss::Backup | Loss::MissingReplicas))
+        {
             self.warn_about_queues(|_| i64::MAX).await;
         }
     }

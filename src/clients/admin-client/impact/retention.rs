@@ -10,12 +10,13 @@ use ottla_state::topic_config::{
 const RECORD_TTL: &str = "share.record.ttl.ms";
 
 /// The topic configs that decide which records are kept. Their broker defaults do so too.
-pub(super) const TOPIC_CONFIGS: [&str; 9] = [
+pub(super) const TOPIC_CONFIGS: [&str; 10] = [
     "cleanup.policy",
     "delete.retention.ms",
     "min.compaction.lag.ms",
     "retention.bytes",
     "retention.ms",
+    "unclean.leader.election.enable",
     BACKUP_ENABLE,
     REMOTE_ENABLE,
     RETENTION_QUEUES,
@@ -53,6 +54,7 @@ pub(super) enum Loss {
     },
     Tiering,
     Backup,
+    MissingReplicas,
     /// The old or the new values could not be read.
     Unknown,
 }
@@ -106,6 +108,9 @@ impl Loss {
         if before.compact && before.is_backed_up && !after.is_backed_up {
             losses.push(Self::Backup);
         }
+        if after.accepts_loss && !before.accepts_loss {
+            losses.push(Self::MissingReplicas);
+        }
         losses
     }
 
@@ -128,6 +133,9 @@ impl Loss {
             Self::QueueHold { .. } => format!("let retention delete unfinished jobs in {topics}"),
             Self::Tiering => format!("disable tiered storage for {topics}"),
             Self::Backup => format!("disable the backup of {topics}"),
+            Self::MissingReplicas => {
+                format!("let {topics} continue without a missing data directory")
+            }
             Self::Unknown => format!(
                 "change the retention of {topics}, whose configs or defaults could not be read"
             ),
@@ -197,7 +205,7 @@ mod tests {
         message.timestamp.before.max.ms message.timestamp.type min.cleanable.dirty.ratio
         min.insync.replicas ottla.durability preallocate remote.log.copy.disable
         remote.log.delete.on.disable segment.bytes segment.index.bytes segment.jitter.ms segment.ms
-        unclean.leader.election.enable max.decompressed.message.bytes remote.copy.lag.bytes
+        max.decompressed.message.bytes remote.copy.lag.bytes
         remote.copy.lag.ms
 
         consumer.assignment.interval.ms consumer.heartbeat.interval.ms consumer.session.timeout.ms

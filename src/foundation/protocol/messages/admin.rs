@@ -153,6 +153,42 @@ message! {
 }
 
 message! {
+    /// Lets partitions continue without the data directories that they wait for.
+    request OttlaAcceptLoss OttlaAcceptLossRequest -> OttlaAcceptLossResponse {
+        /// Selects the partitions that wait only for these brokers, or all if it is null.
+        broker_ids: Option<Vec<i32>> [0..] [null 0..],
+        /// Whether to list the partitions without changing them.
+        validate_only: bool [0..],
+    }
+
+    /// The response to [`OttlaAcceptLossRequest`].
+    response OttlaAcceptLoss OttlaAcceptLossResponse {
+        /// The time in milliseconds for which a quota throttles the client.
+        throttle_time_ms: i32 [0..],
+        /// The error code, or 0 if there was no error.
+        error_code: ErrorCode [0..],
+        /// The error message, or null if there is none.
+        error_message: Option<Text> [0..] [null 0..],
+        /// The selected partitions.
+        partitions: Vec<WaitingPartition> [0..],
+    }
+
+    /// A partition that waits for a data directory.
+    part WaitingPartition {
+        /// The topic name, or null if the caller may not describe the topic.
+        topic: Option<Text> [0..] [null 0..],
+        /// The partition index.
+        partition_index: i32 [0..],
+        /// The brokers whose replica is in another directory.
+        replaced: Vec<i32> [0..],
+        /// The brokers that have an older copy of their replica.
+        reverted: Vec<i32> [0..],
+        /// The brokers whose replica is intact.
+        intact: Vec<i32> [0..],
+    }
+}
+
+message! {
     /// Declares a broker permanently lost.
     request OttlaDeclareBrokerLost OttlaDeclareBrokerLostRequest -> OttlaDeclareBrokerLostResponse {
         /// The id of the lost broker.
@@ -234,6 +270,14 @@ message! {
         manual_rack_violations: i64 [1..] [ignorable],
         /// Whether the loss of one rack would take the controller offline.
         has_controller_rack_violation: bool [1..] [ignorable],
+        /// The brokers whose replicas cannot take a write, for whatever reason, although they run.
+        unwritable_brokers: Vec<i32> [2..] [ignorable],
+        /// What else makes the responding broker unhealthy, with the remedy.
+        problems: Vec<Text> [2..] [ignorable],
+        /// What the responding broker does differently from usual, although it is healthy.
+        warnings: Vec<Text> [2..] [ignorable],
+        /// Whether the responding broker cannot check OAuth tokens yet.
+        lacks_token_keys: bool [2..] [ignorable],
     }
 
     /// A broker's share of the partitions.

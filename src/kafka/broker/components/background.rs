@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use super::BrokerComponents;
 use crate::compaction;
 use crate::data_dir_watch;
+use crate::directory;
 use crate::env::Tuning;
 use crate::partitions;
 use crate::partitions::Partitions;
@@ -132,8 +133,10 @@ impl BrokerComponents {
             ));
             tasks.spawn(reassignment::full_disk::run(
                 Arc::clone(reassignment),
-                Arc::clone(disk),
+                Arc::clone(partitions),
             ));
+            tasks.spawn(directory::epoch::run(Arc::clone(partitions)));
+            tasks.spawn(partitions::missing::run(Arc::clone(partitions)));
             tasks.spawn(partitions::unclean_recovery::run(
                 Arc::clone(partitions),
                 stopping.clone(),

@@ -21,7 +21,7 @@ pub(super) async fn open_data_dir(
     config: &Config,
     env: &Env,
     founding: InitialIdentity,
-) -> Result<(Arc<DataDir>, Arc<Journal>, Arc<PageCacheTopics>), BrokerError> {
+) -> Result<(DataDir, Arc<Journal>, Arc<PageCacheTopics>), BrokerError> {
     let (disk, name, boot_id) = (
         Arc::clone(&env.disk),
         config.cluster.name.clone(),
@@ -44,11 +44,7 @@ pub(super) async fn open_data_dir(
                     drop(home.record_failure());
                 }
             })?;
-            Ok((
-                Arc::new(home),
-                journal,
-                Arc::new(PageCacheTopics::read(disk)?),
-            ))
+            Ok((home, journal, Arc::new(PageCacheTopics::read(disk)?)))
         })
         .await??;
     if home.last_life.is_none() && config.cluster.seeds.is_empty() {

@@ -20,6 +20,8 @@ pub(crate) struct AssignedPartition {
     /// Whether other brokers have the partition's data, so that this replica can be rebuilt from
     /// them.
     pub(crate) is_shared: bool,
+    /// Whether the replica is in another directory, so that the files here must not be touched.
+    pub(crate) is_missing: bool,
     pub(crate) config: Arc<TopicConfig>,
     /// The corrupt ranges found when the log was last open.
     pub(crate) damage: Vec<CorruptRange>,

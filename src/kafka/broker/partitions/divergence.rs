@@ -11,7 +11,7 @@ use ottla_raft::transport::lending;
 
 /// Returns an index at or before the first committed entry that the leader lacks. Returns `None`
 /// unless a leader that holds its lease confirms that it lacks one.
-pub(super) async fn first_lost_entry(node: &Node, log: &Log) -> Option<RaftIndex> {
+pub(crate) async fn first_lost_entry(node: &Node, log: &Log) -> Option<RaftIndex> {
     let committed = log.committed()?;
     let (leader, _) = node.leader(log.id())?;
     let link = node.peers().link(leader)?;

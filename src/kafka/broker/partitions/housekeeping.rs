@@ -275,14 +275,18 @@ impl Partitions {
     /// offsets for expiry instead if `all` is set, if `compared` is `None`, or if too much has
     /// changed since that version.
     async fn expire_consumer_offsets(&self, compared: &mut Option<u64>, all: bool) {
-        if all {
+        // The coordinators judge the age of offsets by the time of day.
+        let may_expire = self.node.clock().is_none_or(|it| it.is_trusted());
+        if all && may_expire {
             *compared = None;
         }
         let controller = Arc::clone(&self.controller);
         let version = controller.version();
         let mut deleted = compared.and_then(|compared| controller.names_since(compared));
-        if let Some(names) = &mut deleted {
-            names.retain(|name| controller.topic_id(name).is_none());
+        match &mut deleted {
+            Some(names) => names.retain(|name| controller.topic_id(name).is_none()),
+            None if may_expire => {}
+            None => return,
         }
 
         if deleted.as_ref().is_none_or(|names| !names.is_empty()) {

@@ -75,8 +75,9 @@ impl Partitions {
         // `fsync` after the power loss. The topic config covers data written by older releases,
         // which did not have that file.
         wanted.retain(|id, wanted| {
-            self.page_cache_topics.has(id.topic)
-                || wanted.config.durability == Durability::PageCache
+            !wanted.is_missing
+                && (self.page_cache_topics.has(id.topic)
+                    || wanted.config.durability == Durability::PageCache)
         });
 
         let orphans = self.leaderless_after_wait(&wanted).await;

@@ -740,8 +740,16 @@ impl Partitions {
                 .map_err(|why| OpenPartitionError::Damaged(Arc::clone(&opened.log), why))?;
         }
 
-        if opened.log.state().last.is_none() && wanted.founders.contains(&wanted.me) {
+        // An older copy of a single replica has lost its later terms too.
+        let is_empty = opened.log.state().last.is_none();
+        let may_be_older = wanted.founders == [wanted.me]
+            && !self.page_cache_topics.has(id.topic)
+            && self
+                .controller
+                .read(ClusterMetadata::keeps_missing_replicas);
+        if (is_empty || may_be_older) && wanted.founders.contains(&wanted.me) {
             let inherited = self.deleted_terms.lock().highest(&wanted.name);
+            let inherited = inherited.filter(|_| is_empty);
             let restarted = self.controller.read(|controller| {
                 let term = restart_term(controller.version());
                 controller.may_have_restarted(id).then_some(term)

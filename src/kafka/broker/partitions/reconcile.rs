@@ -50,6 +50,8 @@ pub(crate) struct ReconcilerState {
     only_replicas: BTreeMap<PartitionId, ReplicaId>,
     /// The first incarnation that the metadata at `seen` had not allocated.
     next_incarnation: Option<Incarnation>,
+    /// Whether the directory was known to be reverted in the last run.
+    was_reverted: bool,
     /// Publishes the reason why this broker must shut down: it was removed from the cluster, or its
     /// id is registered with a different data directory.
     expelled: watch::Sender<Option<String>>,
@@ -66,6 +68,7 @@ impl ReconcilerState {
             again: None,
             only_replicas: BTreeMap::new(),
             next_incarnation: None,
+            was_reverted: false,
             expelled,
         }
     }
@@ -143,6 +146,10 @@ pub async fn reconcile(partitions: &Partitions, reconciled: &mut ReconcilerState
         )
     });
     let mut scope = touched.and(again);
+    let is_reverted = partitions.directories.witness.is_reverted();
+    if std::mem::replace(&mut reconciled.was_reverted, is_reverted) != is_reverted {
+        scope = PartitionScope::all();
+    }
     if let Some(why) = partitions.removal_reason() {
         tracing::error!(why, "this broker no longer serves any partitions");
         reconciled.expelled.send_replace(Some(why));
@@ -201,6 +208,8 @@ impl Partitions {
         let mut new = Vec::new();
         for (id, mut wanted) in wanted {
             match self.replicas.held(id) {
+                Some(_) if wanted.is_missing => self.close_partition(id).await,
+                None if wanted.is_missing => {}
                 Some(HostedPartition::Online(replica)) if replica.group().me() == wanted.me => {
                     self.node.set_order(id, &wanted.order);
                     replica.configure(wanted.config);
@@ -239,6 +248,7 @@ impl Partitions {
         if self.removal_reason().is_some() {
             return BTreeMap::new();
         }
+        let is_reverted = self.directories.witness.is_reverted();
         self.controller.read(|controller| {
             let mut wanted = BTreeMap::new();
             for (topic, first, partitions) in controller.partitions_in(scope) {
@@ -268,9 +278,8 @@ impl Partitions {
                         // Only brokers that already have the partition's data can be used to
                         // rebuild this replica.
                         let is_shared = controller
-                            .holders(id)
-                            .iter()
-                            .any(|holder| *holder != self.node.me());
+                            .iter_holders(id)
+                            .any(|it| it != me.broker && !controller.is_missing(id, it));
                         let damage = Vec::new();
                         wanted.insert(
                             id,
@@ -280,6 +289,7 @@ impl Partitions {
                                 founders,
                                 order,
                                 is_shared,
+                                is_missing: is_reverted || controller.is_missing(id, me.broker),
                                 config,
                                 damage,
                             },

@@ -48,7 +48,12 @@ impl Partitions {
                 tracing::error!(partition = %replica.id(), %reason, "a partition is offline");
                 self.stop_coordinator(replica.id());
                 replica.close().await;
-                let may_diverge = self.page_cache_topics.has(replica.id().topic);
+                // A replica that is being rebuilt may have files from before an accepted loss.
+                let is_rebuilt = self.controller.read(|it| {
+                    let moving = it.pending_reassignment(replica.id());
+                    moving.is_some_and(|it| it.adding.contains(&replica.group().me()))
+                });
+                let may_diverge = is_rebuilt || self.page_cache_topics.has(replica.id().topic);
                 let suspect =
                     may_diverge.then(|| (replica.group().me(), Arc::clone(replica.log())));
                 self.schedule_reopen(replica.id(), replica.log().damage(), suspect);

@@ -23,6 +23,7 @@ use rand::rngs::StdRng;
 use tokio::sync::Notify;
 
 use super::{compaction_queue, deleted_terms, online_repair, page_cache_topics, reopen_queue};
+use crate::directory::exchange::Directories;
 use crate::tasks::Tasks;
 
 /// The shared state needed to open, close and maintain this broker's partitions.
@@ -30,6 +31,7 @@ pub(crate) struct Partitions {
     /// The data directory id. If the controller has a different id registered for this broker, the
     /// broker hosts no partitions.
     pub(crate) directory: DirectoryId,
+    pub(crate) directories: Arc<Directories>,
     /// The data directory path, used in the commands that log messages suggest.
     pub(crate) data_dir: PathBuf,
     pub(crate) disk: Arc<dyn Disk>,

@@ -6,24 +6,45 @@ use std::time::Duration;
 
 use ottla_controller::leadership::{AT_ONCE, hand_over};
 use ottla_flush::blocking::on_disk;
-use ottla_log::disk::{Disk, Lane};
+use ottla_log::disk::Lane;
 use ottla_log::is_disk_full;
 use ottla_raft::Group;
 
 use super::Reassignment;
+use crate::partitions::Partitions;
+use crate::partitions::full_disks::BlockedLeaders;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A full disk must regain this multiple of the usual free-space margin before it is no longer
 /// considered full. This keeps leaderships from flapping.
 const HYSTERESIS: u64 = 2;
+/// A disk that has refused a leader's entries counts as full until it has more space, or for this
+/// many checks. Otherwise, that leader would accept more records that do not fit.
+const REFUSAL_CHECKS: u32 = 30;
 
 /// Monitors free disk space until the future is dropped.
-pub(crate) async fn run(this: Arc<Reassignment>, disk: Arc<dyn Disk>) {
+pub(crate) async fn run(this: Arc<Reassignment>, partitions: Arc<Partitions>) {
+    let (disk, mut blocked) = (&partitions.disk, BlockedLeaders::default());
+    // The free bytes at the last refusal, and the remaining checks.
+    let mut refused: Option<(u64, u32)> = None;
+    let mut last_free = u64::MAX;
     loop {
-        let checked = Arc::clone(&disk);
-        if let Ok(Ok(space)) = on_disk(&disk, Lane::Read, move || checked.space()).await {
+        let refusals = this.node.full_disks.take_refusals();
+        partitions.drop_blocked_tails(&refusals, &mut blocked).await;
+        partitions.follow_deletions(&refusals).await;
+
+        let checked = Arc::clone(disk);
+        if let Ok(Ok(space)) = on_disk(disk, Lane::Read, move || checked.space()).await {
+            // Space may have been freed between the refusal and this check.
+            let least_free = std::mem::replace(&mut last_free, space.free_bytes).min(last_free);
+            refused = match refusals.values().any(|by| by.contains(&this.broker)) {
+                true => Some((least_free, REFUSAL_CHECKS)),
+                false => (refused.filter(|(free, _)| space.free_bytes <= *free))
+                    .and_then(|(free, checks)| Some((free, checks.checked_sub(1)?))),
+            };
             let was_full = this.node.full_disks.is_full(this.broker);
-            let is_full = is_disk_full(space, if was_full { HYSTERESIS } else { 1 });
+            let is_full =
+                refused.is_some() || is_disk_full(space, if was_full { HYSTERESIS } else { 1 });
             let used = u128::from(space.total_bytes.saturating_sub(space.free_bytes));
             let percent = 100 * used / u128::from(space.total_bytes.max(1));
             this.node

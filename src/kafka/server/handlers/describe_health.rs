@@ -33,6 +33,7 @@ pub async fn handle(
         call.context.node.probe_links().await;
     }
     add_brokers(&call.context, &mut response);
+    add_own_problems(&call.context, &mut response);
     response
 }
 
@@ -62,9 +63,71 @@ fn add_brokers(context: &Context, response: &mut OttlaDescribeHealthResponse) {
         if health.has_poor_links {
             response.brokers_with_poor_links.push(broker.0);
         }
+        if !context.node.can_write(broker) {
+            response.unwritable_brokers.push(broker.0);
+        }
         if broker != context.broker && is_poor(broker) {
             response.poor_links.push(broker.0);
         }
+    }
+}
+
+/// Adds what only this broker knows about itself.
+fn add_own_problems(context: &Context, response: &mut OttlaDescribeHealthResponse) {
+    let me = context.broker;
+    response.lacks_token_keys = context.security.lacks_token_keys();
+    let mut problem = |text: String| response.problems.push(text.into());
+    let (missing, is_reverted) = context.controller.read(|metadata| {
+        let own = metadata.broker(me).map(|it| it.directory);
+        let first = metadata.missing_on(me).next();
+        (
+            metadata.missing_count(me),
+            first.is_some_and(|(_, it)| Some(it.directory) == own),
+        )
+    });
+    if missing > 0 {
+        let (partitions, verb) = if missing == 1 {
+            ("partition", "waits")
+        } else {
+            ("partitions", "wait")
+        };
+        let which = if is_reverted {
+            "newer copy of the"
+        } else {
+            "previous"
+        };
+        problem(format!(
+            "{missing} {partitions} {verb} for the {which} data directory of broker {me} (start the \
+             broker with it, or run `ottla cluster accept-loss`)"
+        ));
+    }
+    match context.replicas.counts().1 {
+        0 => {}
+        1 => problem(format!("1 replica is offline on broker {me}")),
+        count => problem(format!("{count} replicas are offline on broker {me}")),
+    }
+    if response.lacks_token_keys {
+        problem(format!(
+            "broker {me} cannot check OAuth tokens, because it has not fetched oauth.jwks yet"
+        ));
+    }
+
+    let Some(clock) = context.node.clock() else {
+        return;
+    };
+    if let Some(skew) = clock.skew_ms() {
+        let direction = if skew > 0 { "ahead of" } else { "behind" };
+        let seconds = skew.unsigned_abs().div_ceil(1000);
+        problem(format!(
+            "the clock of broker {me} is {seconds} s {direction} the other brokers' clocks"
+        ));
+    } else if let Some(lag) = clock.expiry_lag_ms() {
+        let warning = format!(
+            "the clock of broker {me} has jumped ahead, so data expires {} s late for a day; if the \
+             time is right, a restart ends that",
+            lag / 1000
+        );
+        response.warnings.push(warning.into());
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, Offset, PartitionId, PartitionIndex, TopicId};
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
@@ -444,7 +445,7 @@ fn assigned_brokers(call: &Call, id: PartitionId) -> Vec<BrokerId> {
 }
 
 /// Returns the number of replicas that must have a batch: `min.insync.replicas`, capped at the
-/// replication factor. Also returns whether that many voters are on live brokers.
+/// replication factor. Also returns whether that many voters can take a write.
 fn required_replicas(
     call: &Call,
     id: PartitionId,
@@ -453,13 +454,18 @@ fn required_replicas(
 ) -> (usize, bool) {
     let context = &call.context;
     let is_alive = |broker: &BrokerId| {
-        *alive
-            .entry(*broker)
-            .or_insert_with(|| context.is_alive(*broker))
+        *alive.entry(*broker).or_insert_with(|| {
+            context.is_alive(*broker)
+                && (*broker == context.broker || context.node.can_write(*broker))
+        })
     };
     context.controller.read(|controller| {
-        let needed = configured.min(controller.replicas(id).map_or(0, <[_]>::len));
-        let live = controller.iter_holders(id).filter(is_alive);
+        let needed = match context.node.flaws().has(Flaw::TargetReplicasRequired) {
+            false => controller.required_replicas(id, configured),
+            true => configured.min(controller.replicas(id).map_or(0, <[_]>::len)),
+        };
+        let present = controller.iter_holders(id);
+        let live = (present.filter(|it| !controller.is_missing(id, *it))).filter(is_alive);
         (needed, live.take(needed).count() == needed)
     })
 }

@@ -96,7 +96,17 @@ pub(super) fn partition(
     };
     let held = context.replicas.held(id);
     let is_broken = matches!(held, Some(HostedPartition::Offline(_)));
+    let (holders, missing) = context.controller.read(|controller| {
+        let missing = replicas
+            .iter()
+            .filter(|it| controller.is_missing(id, BrokerId(**it)));
+        (
+            controller.holders(id),
+            missing.copied().collect::<Vec<i32>>(),
+        )
+    });
     let is_offline = |broker: i32| match broker == context.broker.0 {
+        _ if missing.contains(&broker) => true,
         true => is_broken,
         false => !context.is_alive(BrokerId(broker)),
     };
@@ -113,19 +123,15 @@ pub(super) fn partition(
         && !(replicas == [context.broker.0] && context.node.leader(id).is_some());
     let leader = context.leader(id);
     let is_cut_off = || leader.is_some_and(|(leader, _)| !context.node.is_alive(leader));
-    // Clients expect the leader in the ISR, even if it is degraded.
+    // Clients expect the leader in the ISR, even if it cannot take a write.
     let works = |broker: BrokerId| {
         leader.is_some_and(|(leader, _)| leader == broker)
-            || !(context.node.health(broker).is_degraded()
-                || (broker == context.broker && is_cut_off()))
+            || (context.node.can_write(broker) && !(broker == context.broker && is_cut_off()))
     };
 
     // A new replica is not in the ISR until it has caught up and the partition's Raft group relies
     // on it.
-    let (holders, behind) = (
-        context.controller.read(|controller| controller.holders(id)),
-        context.lagging_voters(id),
-    );
+    let behind = context.lagging_voters(id);
     let is_in_sync = |broker: &i32| {
         !offline.contains(broker)
             && holders.contains(&BrokerId(*broker))
@@ -179,11 +185,15 @@ fn last_epoch(
     mut holders: Vec<BrokerId>,
     offline: &[i32],
 ) -> i32 {
-    context
-        .controller
-        .read(|controller| holders.retain(|it| !controller.is_lost(*it)));
+    let keeps_terms = context.controller.read(|controller| {
+        holders.retain(|it| !controller.is_lost(*it));
+        // A replica whose directory is replaced restarts in a higher term, and is missing until then.
+        controller.keeps_missing_replicas()
+            && !holders.iter().any(|it| controller.is_missing(id, *it))
+    });
     match (last_led_term(context, id), &holders[..]) {
         (Some(term), [_, _, ..]) => term.epoch(),
+        (Some(term), [_]) if keeps_terms => term.epoch(),
         // It may be back with an empty disk. Clients ignore an epoch that is lower than theirs.
         (Some(_), [only]) if !offline.contains(&only.0) => 0,
         _ => -1,

@@ -37,6 +37,13 @@ impl BrokerHealth {
         self.cause().is_some()
     }
 
+    /// Returns whether the broker's replicas can store and acknowledge a write, if it is reachable.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn can_write(self) -> bool {
+        !self.is_degraded() && !self.is_disk_full
+    }
+
     /// Returns why the broker is degraded, if it is.
     #[must_use]
     pub const fn cause(self) -> Option<&'static str> {

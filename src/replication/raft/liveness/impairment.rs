@@ -31,11 +31,12 @@ impl Liveness {
         peer.map(|it| it.health).unwrap_or_default()
     }
 
-    pub(crate) const fn set_disk_use(&mut self, percent: u8, is_full: bool) {
+    pub(crate) fn set_disk_use(&mut self, percent: u8, is_full: bool) {
         // The controller leader sends each change to all brokers.
         if self.health.disk_used_percent.abs_diff(percent) > 1 {
             self.health.disk_used_percent = percent;
         }
+        self.leader_changes += u64::from(self.health.is_disk_full != is_full);
         self.health.is_disk_full = is_full;
     }
 
@@ -47,7 +48,9 @@ impl Liveness {
         let peer = self.peers.get_mut(&broker).expect("the broker is a peer");
         let before = std::mem::replace(&mut peer.health, health);
         if before != health {
-            self.leader_changes += u64::from(before.cause() != health.cause());
+            self.leader_changes += u64::from(
+                before.cause() != health.cause() || before.can_write() != health.can_write(),
+            );
             self.report_change(broker);
         }
     }

@@ -1,10 +1,13 @@
-//! Tracks which brokers report a full disk in their heartbeats.
+//! Tracks which brokers report a full disk in their heartbeats, and which refuse entries for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_base::ids::{BrokerId, ReplicaId};
+use ottla_base::ids::{BrokerId, PartitionId, ReplicaId};
 use ottla_base::sync::Mutex;
+
+/// The groups in which replicas have refused entries for lack of space, each with their brokers.
+pub type Refusals = BTreeMap<PartitionId, BTreeSet<BrokerId>>;
 
 /// The disk-full status of each broker, including this one. Brokers on older versions do not report
 /// a status and have no entry.
@@ -13,6 +16,7 @@ pub struct FullDisks {
     by_broker: Mutex<BTreeMap<BrokerId, bool>>,
     /// Lets the write path skip the lock while no disk is full.
     is_any_full: AtomicBool,
+    refusals: Mutex<Refusals>,
 }
 
 impl FullDisks {
@@ -28,21 +32,43 @@ impl FullDisks {
         }
     }
 
-    /// Returns whether followers with full disks would prevent an entry from `leader` from reaching
-    /// a majority in any of the voter sets.
+    /// Returns whether a disk is full, and the followers that are not leave an entry from `leader`
+    /// without a majority in any of the voter sets. Only those for which `can_write` holds count.
+    pub fn block_majority_of(
+        &self,
+        leader: BrokerId,
+        voters: impl FnOnce() -> Vec<BTreeSet<ReplicaId>>,
+        can_write: impl Fn(BrokerId) -> bool,
+    ) -> bool {
+        let is_blocked = |voters: &BTreeSet<ReplicaId>| {
+            let mut followers = voters.iter().map(|it| it.broker).filter(|it| *it != leader);
+            let counts = |it: &&ReplicaId| {
+                it.broker == leader || (!self.is_full(it.broker) && can_write(it.broker))
+            };
+            followers.any(|it| self.is_full(it))
+                && 2 * voters.iter().filter(counts).count() <= voters.len()
+        };
+        self.is_any_full.load(Ordering::Relaxed) && voters().iter().any(is_blocked)
+    }
+
+    /// Like [`Self::block_majority_of`], if all followers are online.
     pub fn block_majority(
         &self,
         leader: BrokerId,
         voters: impl FnOnce() -> Vec<BTreeSet<ReplicaId>>,
     ) -> bool {
-        let is_blocked = |voters: &BTreeSet<ReplicaId>| {
-            2 * voters
-                .iter()
-                .filter(|it| it.broker == leader || !self.is_full(it.broker))
-                .count()
-                <= voters.len()
-        };
-        self.is_any_full.load(Ordering::Relaxed) && voters().iter().any(is_blocked)
+        self.block_majority_of(leader, voters, |_| true)
+    }
+
+    pub(crate) fn note_refusal(&self, group: PartitionId, by: BrokerId) {
+        self.refusals.lock().entry(group).or_default().insert(by);
+    }
+
+    /// Returns the refusals of local replicas, and those that local leaders have received, since the
+    /// last call. A leader repeats a refused request several times a second.
+    #[doc(hidden)]
+    pub fn take_refusals(&self) -> Refusals {
+        std::mem::take(&mut self.refusals.lock())
     }
 
     /// Returns whether a broker's disk is full, or `None` if that is unknown.

@@ -4,17 +4,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use ottla_base::flaws::Flaw;
 use ottla_base::ids::BrokerId;
 use ottla_log::disk::{Disk, PendingIo};
 use ottla_net::Accepted;
 use tokio::time::Instant;
 
+use super::cluster_clock::ClusterClock;
+use super::directory_witness::DirectoryWitness;
 use super::state::Node;
 use crate::liveness::{BrokerHealth, Timing};
 
 const CUT_OFF_FOR: Duration = Duration::from_millis(100);
 const PROBES_WAIT_MAX: Duration = Duration::from_secs(4);
 const PROBES_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const DISK_PROBE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Sets the failure timeout, and that of the previous process. Must be called before any other
@@ -33,6 +37,30 @@ impl Node {
     /// Sets the disk whose stalls make this broker degraded.
     pub fn watch_disk(&self, disk: &Arc<dyn Disk>) {
         self.disk.get_or_init(|| Arc::downgrade(disk));
+    }
+
+    /// Sets what heartbeats carry about this broker's data directory and its wall clock.
+    #[doc(hidden)]
+    pub fn watch_machine(&self, witness: &Arc<DirectoryWitness>, clock: &Arc<ClusterClock>) {
+        self.witness.get_or_init(|| Arc::clone(witness));
+        self.clock.get_or_init(|| Arc::clone(clock));
+    }
+
+    /// Returns the clock that [`Self::watch_machine`] has set.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn clock(&self) -> Option<&ClusterClock> {
+        self.clock.get().map(Arc::as_ref)
+    }
+
+    /// Returns whether a broker's replicas can store and acknowledge a write. Every report of health
+    /// uses this, and so does a leader that decides whether to accept records.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn can_write(&self, broker: BrokerId) -> bool {
+        let mut health = self.health(broker);
+        health.is_disk_full &= !self.flaws.has(Flaw::FullDiskCountsAsWritable);
+        health.can_write()
     }
 
     /// Starts to exchange and act on the brokers' health. Requires cluster version 12.
@@ -117,13 +145,41 @@ impl Node {
         self.liveness().request_probe(peer);
     }
 
-    /// Probes the links to all neighbors, which nothing else does while they are idle. The result
-    /// shows in [`Self::poor_links`].
+    /// Starts a write to the disk, unless the last one is pending or more recent than `interval`. An
+    /// idle disk that has stalled shows in [`Self::health`] only then.
+    #[doc(hidden)]
+    pub fn probe_disk(&self, interval: Duration) {
+        let (guard, now) = (Arc::new(()), self.now());
+        {
+            let mut last = self.disk_probe.lock();
+            if last
+                .as_ref()
+                .is_some_and(|(at, it)| now < *at + interval || it.strong_count() > 0)
+            {
+                return;
+            }
+            *last = Some((now, Arc::downgrade(&guard)));
+        }
+        if let Some(witness) = self.witness.get() {
+            witness.probe_disk(guard);
+        }
+    }
+
+    fn awaits_disk_probe(&self) -> bool {
+        let is_pending =
+            (self.disk_probe.lock().as_ref()).is_some_and(|it| it.1.strong_count() > 0);
+        is_pending && !self.health(self.me).is_disk_stalled
+    }
+
+    /// Probes the disk and the links to all neighbors, which nothing else does while they are idle.
+    /// The result shows in [`Self::health`] and [`Self::poor_links`].
     pub async fn probe_links(&self) {
+        self.probe_disk(DISK_PROBE_INTERVAL_MIN);
         self.liveness().request_all_probes();
         self.notify_heartbeats(self.liveness());
         let deadline = self.now() + PROBES_WAIT_MAX + 2 * self.timing().extra();
-        while self.now() < deadline && self.liveness().awaits_probes() {
+        let awaits_links = || self.liveness().awaits_probes();
+        while self.now() < deadline && (awaits_links() || self.awaits_disk_probe()) {
             tokio::time::sleep(PROBES_POLL_INTERVAL).await;
         }
     }
@@ -173,6 +229,9 @@ impl Node {
 
     /// Judges the disk and the links, `step` after the previous call, and logs the changes.
     pub(super) fn assess(&self, step: Duration) {
+        if let Some(clock) = self.clock() {
+            clock.tick(self.has_peers());
+        }
         let io = self.pending_io();
         let changes = self.liveness().assess(io, step, self.now());
         for (BrokerId(broker), before, after) in changes {

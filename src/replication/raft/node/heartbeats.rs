@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_base::ids::BrokerId;
+use ottla_base::ids::{BrokerId, Timestamp};
 use ottla_base::sync::broken;
+use ottla_log::witness::DirectoryVersion;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -221,6 +222,7 @@ impl Node {
             .map_or(Pace::Fast, |it| it.pace);
         let request = proto::BeatRequest {
             is_disk_full: self.full_disks.get(self.me),
+            lineage: (self.witness.get().map(|it| it.announced())).unwrap_or_default(),
             ..heartbeat_wire::put_heartbeat(self.me, heartbeat)
         };
         let mut client = link.liveness();
@@ -228,16 +230,32 @@ impl Node {
 
         // A response that arrives after the lease duration cannot grant a lease, so stop waiting
         // then.
-        match timeout(self.timing().lease(pace), call).await {
-            Ok(Ok(reply)) => match heartbeat_wire::response(reply.into_inner()) {
-                Ok(response) => match response.base.by {
-                    Some((found, _)) if found != to => link.reject_heartbeat_connection(found),
-                    _ => self.handle_response(to, response),
-                },
-                Err(error) => {
-                    tracing::warn!(peer = to.0, %error, "failed to decode a heartbeat response")
+        let (sent, lease) = (Instant::now(), self.timing().lease(pace));
+        match timeout(lease, call).await {
+            Ok(Ok(reply)) => {
+                let mut reply = reply.into_inner();
+                let seen = DirectoryVersion::from_bytes(std::mem::take(&mut reply.seen_directory));
+                if let Some((witness, seen)) = self.witness.get().zip(seen) {
+                    witness.hear(seen);
                 }
-            },
+                let time = reply.time_ms.map(Timestamp);
+                match heartbeat_wire::response(reply) {
+                    Ok(response) => match response.base.by {
+                        Some((found, _)) if found != to => link.reject_heartbeat_connection(found),
+                        _ => {
+                            // After a pause of this process, the reported time is old. An older
+                            // release reports none, and leaves this broker to trust its own.
+                            if let Some(clock) = self.clock().filter(|_| sent.elapsed() <= lease) {
+                                clock.observe(to, time.unwrap_or_else(|| clock.own_time()));
+                            }
+                            self.handle_response(to, response);
+                        }
+                    },
+                    Err(error) => {
+                        tracing::warn!(peer = to.0, %error, "failed to decode a heartbeat response")
+                    }
+                }
+            }
             Ok(Err(status)) => {
                 link.heartbeat_refused(&status);
                 match status.code() {

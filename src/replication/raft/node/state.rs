@@ -17,6 +17,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::awake::AwakeGroups;
+use super::cluster_clock::ClusterClock;
+use super::directory_witness::DirectoryWitness;
 use super::election_requests::ElectionRequests;
 use super::full_disks::FullDisks;
 use super::leases::{CachedLease, LivenessGuard, SharedLiveness};
@@ -60,6 +62,10 @@ pub struct Node {
     /// See [`Node::note_cut_off`]. In milliseconds since the start.
     pub(super) cut_off_until: AtomicU64,
     pub(super) disk: OnceLock<Weak<dyn Disk>>,
+    pub(crate) witness: OnceLock<Arc<DirectoryWitness>>,
+    pub(super) clock: OnceLock<Arc<ClusterClock>>,
+    /// When the last probe of the disk began, and a token that lives until it ends.
+    pub(super) disk_probe: Mutex<Option<(Duration, Weak<()>)>>,
     pub(super) clients: OnceLock<Vec<Arc<ottla_net::Accepted>>>,
     pub(super) serving: Mutex<served::Serving, order::Serving>,
     pub(super) hook: OnceLock<ServingHook>,
@@ -137,6 +143,9 @@ impl Node {
             is_degraded: AtomicBool::new(false),
             cut_off_until: AtomicU64::new(0),
             disk: OnceLock::new(),
+            witness: OnceLock::new(),
+            clock: OnceLock::new(),
+            disk_probe: Mutex::default(),
             clients: OnceLock::new(),
             wake: Notify::new(),
             election_requests: Mutex::default(),

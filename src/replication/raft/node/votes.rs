@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ottla_base::flaws::Flaw;
-use ottla_base::ids::{BrokerId, PartitionId, ReplicaId, Term};
+use ottla_base::ids::{BrokerId, LogId, PartitionId, RaftIndex, ReplicaId, Term};
 
 use super::state::Node;
 use crate::transport::groups::{ReplicaHandle, VoteKind, VotePolicy};
@@ -25,6 +25,15 @@ impl Node {
             self.liveness()
                 .core_lease_ended(group, standing.term, standing.voted_for.broker, now);
         is_over.then_some(standing.term)
+    }
+
+    /// Returns whether the local replica may help to elect a log that ends with `last`
+    /// (`reverted-votes`).
+    pub(crate) fn may_elect(&self, group: PartitionId, last: Option<LogId>) -> bool {
+        self.witness.get().is_none_or(|witness| match group {
+            PartitionId::CONTROLLER => witness.may_elect_controller(last),
+            _ => !witness.is_reverted(),
+        })
     }
 
     /// Waits until the local replica may act on having won the election in `term`.
@@ -48,6 +57,10 @@ impl Node {
 
 impl VotePolicy for Node {
     fn may_stand(&self, group: PartitionId, term: Term, asked: VoteKind) -> bool {
+        let log = self.groups().log(group);
+        if !self.may_elect(group, log.and_then(|it| it.state().last)) {
+            return false;
+        }
         let now = self.now();
         let mut liveness = self.liveness();
         let may = asked == VoteKind::Transfer || liveness.refuses(group, self.me, now).is_none();
@@ -98,6 +111,19 @@ impl VotePolicy for Node {
 
     fn vote_failed(&self, group: PartitionId) {
         self.liveness().vote_failed(group);
+    }
+
+    fn acknowledged(
+        &self,
+        group: PartitionId,
+        replica: ReplicaId,
+        term: Term,
+    ) -> Option<RaftIndex> {
+        self.groups().here(group)?.acknowledged_by(replica, term)
+    }
+
+    fn refused_as_full(&self, group: PartitionId, follower: BrokerId) {
+        self.full_disks.note_refusal(group, follower);
     }
 
     fn is_down(&self, broker: BrokerId) -> bool {

@@ -274,7 +274,10 @@ impl Destination {
             directory: vec![0; 16].into(),
             ..Default::default()
         };
-        let request = self.request(proto::HelloRequest { me: Some(me) });
+        let request = self.request(proto::HelloRequest {
+            me: Some(me),
+            report: None,
+        });
 
         let reply = timeout(
             self.timing.extend(HELLO_TIMEOUT),

@@ -104,6 +104,12 @@ impl GroupNetwork {
         *self.known.lock() = held;
     }
 
+    /// Returns the highest commit index that was put into any request.
+    pub(crate) fn highest_commit_notice(&self) -> Option<u64> {
+        let commits = self.commits.lock();
+        commits.values().map(|it| it.highest_issued()).max()
+    }
+
     /// Returns whether the follower on `broker` may have missed the last commit notice.
     pub(crate) fn is_commit_outstanding(&self, broker: BrokerId) -> bool {
         let commits = self.commits.lock();

@@ -65,6 +65,10 @@ pub(super) struct CommitDelivery {
 }
 
 impl CommitDelivery {
+    pub(super) fn highest_issued(&self) -> u64 {
+        self.issued.load(Ordering::Relaxed)
+    }
+
     pub(super) fn issued(&self, committed: u64) {
         self.issued.fetch_max(committed, Ordering::Relaxed);
     }

@@ -70,6 +70,24 @@ pub trait ReplicaHandle: Send + Sync {
 
     /// Returns the replica's Raft state.
     fn standing(&self) -> ReplicaState;
+
+    /// On the leader of `term`, returns the last index that a follower has acknowledged.
+    #[doc(hidden)]
+    fn acknowledged_by(&self, _follower: ReplicaId, _term: Term) -> Option<RaftIndex> {
+        None
+    }
+
+    /// Returns whether the log has lost a synced entry that it `acknowledged` to the leader of `term`.
+    #[doc(hidden)]
+    fn has_lost(&self, _acknowledged: RaftIndex, _term: Term) -> bool {
+        false
+    }
+
+    /// Returns the offset below which committed entries have deleted the records from the disks.
+    #[doc(hidden)]
+    fn deleted_upto(&self) -> Offset {
+        Offset(0)
+    }
     /// Returns the term of the replica's vote when its core was started. This is a lower bound on
     /// the current term until the core reports one.
     fn voted(&self) -> Option<Term>;
@@ -164,6 +182,16 @@ pub trait VotePolicy: Send + Sync + std::fmt::Debug {
     fn did_not_vote(&self, group: PartitionId, candidate: ReplicaId, term: Term);
     /// Records that a reachable voter did not grant the local replica's vote request.
     fn vote_failed(&self, _group: PartitionId) {}
+
+    /// Returns the last index that a follower has acknowledged to the local leader of `term`.
+    #[doc(hidden)]
+    fn acknowledged(&self, _: PartitionId, _follower: ReplicaId, _: Term) -> Option<RaftIndex> {
+        None
+    }
+
+    /// Records that a follower has refused entries for lack of space.
+    #[doc(hidden)]
+    fn refused_as_full(&self, _: PartitionId, _follower: BrokerId) {}
     /// Returns whether a broker is known to be down, so that requests to it are pointless.
     fn is_down(&self, _broker: BrokerId) -> bool {
         false

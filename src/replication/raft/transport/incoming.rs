@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use bytes::Bytes;
 use futures::StreamExt;
-use ottla_base::ids::PartitionId;
+use ottla_base::ids::{PartitionId, RaftIndex, Term};
 use ottla_base::sync::Mutex;
 use ottla_log::LogError;
 use tokio::sync::mpsc;
@@ -65,7 +66,7 @@ impl Incoming {
             return;
         }
         let opened = match frame.target.take() {
-            Some(target) => self.open(number, target),
+            Some(target) => self.open(number, target, &frame.vote),
             None => Ok(()),
         };
         if let Err((reason, text)) = opened.and_then(|()| self.dispatch(frame)) {
@@ -74,11 +75,28 @@ impl Incoming {
         }
     }
 
-    fn open(&mut self, number: u64, target: proto::Target) -> Result<(), Refusal> {
+    fn open(&mut self, number: u64, target: proto::Target, vote: &Bytes) -> Result<(), Refusal> {
+        let acknowledged = target.acknowledged.map(RaftIndex);
         let (group, replica) = replica(&self.node, Some(target))?;
+        if let Some(witness) = self.node.witness.get() {
+            let term = wire::vote(vote).ok().map(|it| Term(it.leader_id.term));
+            if (acknowledged.zip(term)).is_some_and(|(index, term)| replica.has_lost(index, term)) {
+                witness.note_lost_entry();
+            }
+            let is_refused = match group {
+                PartitionId::CONTROLLER => witness.is_controller_unsafe(),
+                _ => witness.is_reverted(),
+            };
+            if is_refused {
+                let text = "this broker's data directory was reverted";
+                return Err((Reason::NoReplica, text.to_owned()));
+            }
+        }
         let (to_core, queue) = mpsc::unbounded_channel();
         let session = Arc::new(Session {
             number,
+            node: Arc::clone(&self.node),
+            group,
             replica,
             respond: Arc::clone(&self.respond),
             is_over: AtomicBool::new(false),
@@ -91,7 +109,6 @@ impl Incoming {
         let open = OpenSession {
             session,
             to_core,
-            group,
             batch: ApplyBatch::new(self.node.flaws()),
             noted: None,
         };
@@ -104,11 +121,14 @@ impl Incoming {
         let Some(open) = self.sessions.get_mut(&frame.session) else {
             return Ok(());
         };
-        let (bytes, now) = (wire::size_bytes(&frame) as u64, Instant::now());
-        let has_records = wire::has_records(&frame);
+        let (log, now) = (open.session.replica.log(), Instant::now());
+        let (bytes, has_records) = wire::space_needed(&frame, |id| {
+            log.as_ref()
+                .is_some_and(|it| it.id_at(id.index) == Some(id))
+        });
         if open.noted.is_none_or(|at| now - at > IN_USE_FOR / 4) && wire::has_new_records(&frame) {
             open.noted = Some(now);
-            self.node.note_group_use(open.group);
+            self.node.note_group_use(open.session.group);
         }
         let mut request =
             wire::append(frame).map_err(|error| (Reason::Malformed, error.to_string()))?;
@@ -145,7 +165,6 @@ struct Received {
 struct OpenSession {
     session: Arc<Session>,
     to_core: mpsc::UnboundedSender<Received>,
-    group: PartitionId,
     batch: ApplyBatch,
     /// When records were last reported to the failure detector. Reporting takes the detector's
     /// lock, so it is not done for every request.
@@ -161,6 +180,8 @@ impl Drop for OpenSession {
 
 struct Session {
     number: u64,
+    node: Arc<Node>,
+    group: PartitionId,
     replica: Arc<dyn ReplicaHandle>,
     respond: Responder,
     /// Set when the session ends, so that queued requests no longer reach the core.
@@ -253,7 +274,12 @@ impl Session {
         };
         match self.replica.reserve(total, purpose).await {
             Ok(()) => {}
-            Err(error @ LogError::Full) => self.refuse(Reason::Full, error.to_string()),
+            Err(error @ LogError::Full) => {
+                self.node
+                    .full_disks
+                    .note_refusal(self.group, self.node.me());
+                self.refuse(Reason::Full, error.to_string());
+            }
             Err(error) => self.refuse(Reason::Stopped, error.to_string()),
         }
     }

@@ -18,6 +18,24 @@ const PARTITIONS_MAX: usize = 10_000;
 /// Returns the log start offset and high watermark of each partition that the peer reports before
 /// the timeout. Older brokers report none.
 pub async fn ask(link: &Link, partitions: &[PartitionId]) -> Vec<(PartitionId, Range<Offset>)> {
+    ask_for(link, partitions, |it| {
+        Offset(it.log_start)..Offset(it.high_watermark)
+    })
+    .await
+}
+
+/// Like [`ask`], but returns the offset below which the peer's committed entries have deleted the
+/// records from the disks.
+#[doc(hidden)]
+pub async fn ask_deleted(link: &Link, partitions: &[PartitionId]) -> Vec<(PartitionId, Offset)> {
+    ask_for(link, partitions, |it| Offset(it.deleted_upto)).await
+}
+
+async fn ask_for<T>(
+    link: &Link,
+    partitions: &[PartitionId],
+    select: impl Fn(&proto::PartitionOffsets) -> T,
+) -> Vec<(PartitionId, T)> {
     let mut found = Vec::new();
     for some in partitions.chunks(PARTITIONS_MAX) {
         let request = proto::EndRequest {
@@ -29,12 +47,13 @@ pub async fn ask(link: &Link, partitions: &[PartitionId]) -> Vec<(PartitionId, R
         else {
             break;
         };
-        found.extend(reply.into_inner().offsets.into_iter().filter_map(|it| {
-            Some((
-                wire::group(&it.group?).ok()?,
-                Offset(it.log_start)..Offset(it.high_watermark),
-            ))
-        }));
+        found.extend(
+            reply
+                .into_inner()
+                .offsets
+                .into_iter()
+                .filter_map(|it| Some((wire::group(it.group.as_ref()?).ok()?, select(&it)))),
+        );
     }
     found
 }
@@ -46,11 +65,13 @@ pub(super) fn report(groups: &Groups, asked: Vec<proto::Group>) -> Result<proto:
         )));
     }
     let offsets = asked.into_iter().filter_map(|group| {
-        let Range { start, end } = groups.readable_offsets(wire::group(&group).ok()?)?;
+        let id = wire::group(&group).ok()?;
+        let Range { start, end } = groups.readable_offsets(id)?;
         Some(proto::PartitionOffsets {
             group: Some(group),
             log_start: start.0,
             high_watermark: end.0,
+            deleted_upto: groups.here(id).map_or(0, |it| it.deleted_upto().0),
         })
     });
     Ok(proto::EndReply {

@@ -27,7 +27,7 @@ use super::wire::{self, Malformed};
 use super::{CLUSTER, MESSAGE_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 use super::{cleaned, compare, elections, heartbeat_wire, lending, offsets};
 use crate::node::Node;
-use crate::types::{TypeConfig, encode_vote};
+use crate::types::{TypeConfig, encode_vote, log_id};
 
 /// The minimum interval between log messages about calls from another cluster.
 const SAY_AGAIN_AFTER: Duration = Duration::from_secs(30);
@@ -377,6 +377,10 @@ async fn vote_for(
     if asked == VoteKind::PreVote {
         node.resync_candidate(group, candidate.broker, term);
     }
+    if !node.may_elect(group, candidacy.last_log_id.as_ref().map(log_id)) {
+        let why = "this replica was reverted, and may have acknowledged a longer log";
+        return Err(Status::unavailable(why));
+    }
     node.may_vote(group, candidate, term, asked)
         .map_err(Status::unavailable)?;
     let answer = member
@@ -406,8 +410,22 @@ impl Liveness for Service {
             return Ok(Response::new(proto::BeatReply::default()));
         }
         let is_disk_full = request.get_ref().is_disk_full;
-        let (from, beat) = heartbeat_wire::heartbeat(request.into_inner())?;
+        let mut request = request.into_inner();
+        let lineage = std::mem::take(&mut request.lineage);
+        let (from, beat) = heartbeat_wire::heartbeat(request)?;
+        let is_peer = self.node.peers().link(from).is_some();
+        let witness = self.node.witness.get().filter(|_| is_peer);
+        let seen = witness.and_then(|it| it.observe(from, lineage));
+        let about_machines = proto::BeatReply {
+            seen_directory: seen.map(|it| it.to_bytes()).unwrap_or_default(),
+            time_ms: self.node.clock().map(|it| it.own_time().0),
+            ..Default::default()
+        };
         let ack = self.node.respond_to_heartbeat(from, beat);
+        // The heartbeats of a machine that was reverted with its memory look outdated.
+        if ack.is_none() && seen.is_some() {
+            return Ok(Response::new(about_machines));
+        }
         let ack = ack.ok_or_else(|| {
             Status::not_found(format!(
                 "broker {} does not belong to this cluster, or has already sent a newer heartbeat",
@@ -415,6 +433,10 @@ impl Liveness for Service {
             ))
         })?;
         self.node.full_disks.set(from, is_disk_full);
-        Ok(Response::new(heartbeat_wire::put_response(ack)))
+        Ok(Response::new(proto::BeatReply {
+            seen_directory: about_machines.seen_directory,
+            time_ms: about_machines.time_ms,
+            ..heartbeat_wire::put_response(ack)
+        }))
     }
 }

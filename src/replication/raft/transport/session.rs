@@ -15,12 +15,15 @@ use openraft::OptionalSend;
 use openraft::errors::{RPCError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use ottla_base::flaws::Flaw;
+use ottla_base::ids::Term;
 use tokio::time::{Instant, Sleep};
 
 use super::append_stream::{Session, matched_index};
 use super::commits::{NOTICE_DELAY, NoticePolicy};
 use super::link::{Budget, Link};
-use super::proto::AppendFrame;
+use super::proto::append_reply::Outcome;
+use super::proto::refusal::Reason;
+use super::proto::{self, AppendFrame};
 use super::read_budget::reading_for;
 use super::route::Route;
 use super::wire::{self, Target};
@@ -151,6 +154,11 @@ where
                     if self.notices.is_prompt && self.notice.is_some() {
                         self.notice_due.as_mut().reset(Instant::now());
                     }
+                    if matches!(&reply.outcome, Some(Outcome::Refusal(it)) if it.reason() == Reason::Full)
+                    {
+                        let Target { group, replica } = self.route.target;
+                        self.route.votes.refused_as_full(group, replica.broker);
+                    }
                     return Some(match wire::result(reply) {
                         Ok(result) => {
                             self.route.is_refused.store(false, Ordering::Relaxed);
@@ -256,8 +264,15 @@ where
         };
         let is_routine = self.notices.is_routine(&request);
         self.notices.sending(&request);
+        let term = Term(request.vote.leader_id.term);
         let mut frame = wire::put_append(session.number(), request);
-        frame.target = self.target.take().map(Into::into);
+        frame.target = self.target.take().map(|target| {
+            let held = (self.route.votes).acknowledged(target.group, target.replica, term);
+            proto::Target {
+                acknowledged: held.map(|it| it.0),
+                ..target.into()
+            }
+        });
         let bytes = wire::size_bytes(&frame);
         if bytes + FRAME_BYTES > MESSAGE_BYTES_MAX {
             // Sending it would break the stream for all groups. Entries this large can no longer be

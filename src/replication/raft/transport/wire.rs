@@ -38,6 +38,7 @@ impl From<Target> for proto::Target {
             partition: target.group.partition.0,
             broker: target.replica.broker.0,
             incarnation: target.replica.incarnation.0,
+            acknowledged: None,
         }
     }
 }
@@ -282,6 +283,7 @@ pub fn put_beat(from: BrokerId, beat: Beat) -> proto::BeatRequest {
         relays: beat.relays.into_iter().map(relay).collect(),
         behind: put_lagging(beat.behind),
         is_disk_full: None,
+        lineage: Bytes::new(),
         extension: None,
     }
 }
@@ -328,6 +330,8 @@ pub fn put_ack(ack: Ack) -> proto::BeatReply {
         unheard,
         by,
         extension: None,
+        seen_directory: Bytes::new(),
+        time_ms: None,
     }
 }
 
@@ -355,6 +359,21 @@ pub fn ack(wire: &proto::BeatReply) -> Result<Ack, Malformed> {
 
 /// Returns the size of a request's entries, including per-entry overhead.
 pub fn size_bytes(frame: &proto::AppendFrame) -> usize {
+    entries_bytes(&frame.entries)
+}
+
+/// Returns the size of the entries that a follower's log lacks, and whether they include client
+/// records. A new leader also sends entries that its followers have, which even a full disk can take.
+pub(super) fn space_needed(
+    frame: &proto::AppendFrame,
+    is_held: impl Fn(LogId) -> bool,
+) -> (u64, bool) {
+    let is_held = |entry: &&proto::Entry| entry.id.is_some_and(|it| is_held(log_id(&id(&it))));
+    let new = &frame.entries[frame.entries.iter().take_while(is_held).count()..];
+    (entries_bytes(new) as u64, new.iter().any(is_client_batch))
+}
+
+fn entries_bytes(entries: &[proto::Entry]) -> usize {
     /// The overhead of an entry on disk, which exceeds its overhead on the wire.
     const ENTRY_BYTES: usize = 64;
     let payload = |entry: &proto::Entry| match &entry.payload {
@@ -365,11 +384,7 @@ pub fn size_bytes(frame: &proto::AppendFrame) -> usize {
             | entry::Payload::Membership(bytes),
         ) => bytes.len(),
     };
-    frame
-        .entries
-        .iter()
-        .map(|entry| ENTRY_BYTES + payload(entry))
-        .sum()
+    entries.iter().map(|it| ENTRY_BYTES + payload(it)).sum()
 }
 
 /// Returns whether a request contains client record batches.

@@ -17,6 +17,7 @@ use crate::checkpoint::{Checkpoint, FlushedPoint, decode_id, encode_id};
 use crate::cleaned::manifest::Manifest;
 use crate::codec::{Malformed, Reader, put_bytes};
 use crate::disk::DiskFile;
+use crate::witness::Witness;
 
 /// The format version of journal, segment and index files. It is stored in the journal's first
 /// frame.
@@ -43,6 +44,8 @@ pub(super) enum Change {
     Mark(FlushedPoint),
     Checkpoint(Box<Checkpoint>),
     Cleaned(Arc<Manifest>),
+    /// Requires cluster version 17.
+    Witness(Arc<Witness>),
     Removed,
 }
 
@@ -86,6 +89,7 @@ impl Record {
             Self::Group(group, Change::Checkpoint(_)) => (6, group),
             Self::Group(group, Change::Removed) => (7, group),
             Self::Group(group, Change::Cleaned(_)) => (8, group),
+            Self::Group(group, Change::Witness(_)) => (9, group),
         };
         out.put_u8(tag);
         out.extend_from_slice(&group.topic.0);
@@ -97,6 +101,7 @@ impl Record {
             Self::Group(_, Change::Mark(mark)) => mark.encode(out),
             Self::Group(_, Change::Checkpoint(checkpoint)) => checkpoint.encode(out),
             Self::Group(_, Change::Cleaned(manifest)) => manifest.encode(out),
+            Self::Group(_, Change::Witness(witness)) => out.put_slice(&witness.to_bytes()),
         }
     }
 
@@ -105,7 +110,7 @@ impl Record {
         if tag == 1 {
             return Ok(Self::Format(from.u32()?));
         }
-        if !(2..=8).contains(&tag) {
+        if !(2..=9).contains(&tag) {
             return Err(DecodeError::Newer(tag));
         }
         let group = PartitionId {
@@ -119,7 +124,8 @@ impl Record {
             5 => Change::Mark(FlushedPoint::decode(from)?),
             6 => Change::Checkpoint(Box::new(Checkpoint::decode(from)?)),
             7 => Change::Removed,
-            _ => Change::Cleaned(Arc::new(Manifest::decode(from)?)),
+            8 => Change::Cleaned(Arc::new(Manifest::decode(from)?)),
+            _ => Change::Witness(Arc::new(Witness::decode(from)?)),
         };
         Ok(Self::Group(group, change))
     }

@@ -35,11 +35,15 @@ impl Priority {
 
     pub(super) fn has(self, record: &Record) -> bool {
         let Record::Group(_, change) = record else {
-            return true;
+            return self == Self::All;
         };
         match change {
             Change::Vote(_) | Change::Removed => true,
             Change::Purged(_) => self != Self::Votes,
+            // Counts arrive every second, and would use up the reserve.
+            Change::Witness(it) => {
+                self == Self::All || (it.is_between_epochs() && self != Self::Votes)
+            }
             Change::Checkpoint(_) | Change::Cleaned(_) => {
                 matches!(self, Self::All | Self::Checkpoints)
             }

@@ -11,6 +11,7 @@ use crate::checkpoint::{Checkpoint, FlushedPoint};
 use crate::cleaned::manifest::Manifest;
 use crate::epochs::EpochTable;
 use crate::journal::frame::{Change, Record};
+use crate::witness::Witness;
 
 /// The minimum number of parts into which the retained roll checkpoints divide a log. A log can
 /// only be purged up to a retained checkpoint, so freeing disk space lags retention by at most one
@@ -44,6 +45,8 @@ pub struct GroupState {
     pub checkpoints: Vec<Checkpoint>,
     /// The manifest of cleaned segments, if the log has ever been compacted.
     pub(crate) cleaned: Option<Arc<Manifest>>,
+    /// The whole directory's write count. Only the controller's group has it.
+    pub(super) witness: Option<Arc<Witness>>,
     /// The highest log start offset for which a snapshot has been requested.
     snapshot_log_start: Offset,
 }
@@ -102,6 +105,7 @@ impl GroupState {
             Change::Mark(mark) => self.mark = Some(mark),
             Change::Checkpoint(checkpoint) => self.add(*checkpoint),
             Change::Cleaned(manifest) => self.cleaned = Some(manifest),
+            Change::Witness(witness) => self.witness = Some(witness),
             Change::Removed => *self = Self::default(),
         }
     }
@@ -248,6 +252,7 @@ impl GroupState {
             .chain(mark)
             .chain(checkpoints);
         let changes = changes.chain(self.cleaned.clone().map(Change::Cleaned));
+        let changes = changes.chain(self.witness.clone().map(Change::Witness));
         changes
             .map(move |change| Record::Group(group, change))
             .collect()
@@ -348,7 +353,11 @@ impl DeferredUpdates {
             Change::Committed(id) => waiting.committed = waiting.committed.or(Some(*id)),
             Change::Purged(id) => waiting.purged = waiting.purged.or(Some(*id)),
             Change::Mark(mark) => waiting.mark = waiting.mark.or(Some(*mark)),
-            Change::Vote(_) | Change::Checkpoint(_) | Change::Cleaned(_) | Change::Removed => {}
+            Change::Vote(_)
+            | Change::Checkpoint(_)
+            | Change::Cleaned(_)
+            | Change::Witness(_)
+            | Change::Removed => {}
         }
     }
 

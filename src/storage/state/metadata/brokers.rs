@@ -70,13 +70,7 @@ impl ClusterMetadata {
                     incarnation,
                 },
             });
-            let to_go = self
-                .pending_reassignments()
-                .flat_map(|(id, moving)| moving.removing.iter().map(move |it| (id, *it)));
-            let lost: Vec<_> = self
-                .replicas_on(broker)
-                .chain(to_go.filter(|(_, replica)| replica.broker == broker))
-                .collect();
+            let lost = self.all_replicas_on(broker);
             records.extend(self.replacements(&lost, incarnation.next(), false));
         }
 
@@ -90,6 +84,16 @@ impl ClusterMetadata {
             records,
             has_lost_data: forgotten,
         }
+    }
+
+    /// Returns a broker's replicas, including those that are being removed.
+    pub(super) fn all_replicas_on(&self, broker: BrokerId) -> Vec<(PartitionId, ReplicaId)> {
+        let to_go = self
+            .pending_reassignments()
+            .flat_map(|(id, moving)| moving.removing.iter().map(move |it| (id, *it)));
+        self.replicas_on(broker)
+            .chain(to_go.filter(|(_, replica)| replica.broker == broker))
+            .collect()
     }
 
     /// Returns the records that register several new brokers in one entry. Brokers that are already
@@ -286,6 +290,11 @@ impl ClusterMetadata {
     /// Returns the placement planner.
     pub(super) fn copysets(&self, fitness: impl Fn(BrokerId) -> Fitness) -> Copysets {
         let brokers = self.placeable_brokers().map(|id| (id, self.rack(id)));
+        // New replicas would tie the broker to the directory that it only has by mistake.
+        let fitness = |broker| match fitness(broker) {
+            Fitness::Ready if self.missing_count(broker) > 0 => Fitness::Avoided,
+            other => other,
+        };
         Copysets::new(brokers, &self.counts, self.rack_index.applies(), fitness)
     }
 
@@ -336,6 +345,7 @@ impl ClusterMetadata {
         if fits {
             self.broker_configs.remove(&broker);
             self.access.listeners.remove(&broker);
+            self.missing.epochs.remove(&broker);
         }
         fits
     }

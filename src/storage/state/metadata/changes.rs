@@ -13,6 +13,7 @@ use ottla_base::scope::{EVERYTHING, Span, scope_of, span_from, spans_of};
 
 use super::configs::DRAIN;
 use super::recent_changes::Change;
+use super::record::DirectoryChange;
 use super::record::{Record, Resource, Topic};
 use super::state::ClusterMetadata;
 use super::storage::StorageChange;
@@ -68,10 +69,14 @@ impl ClusterMetadata {
             | Record::ReplicasSettled { partition, .. }
             | Record::ReplicaDropped { partition, .. }
             | Record::ReplicaRefounded { partition, .. }
+            | Record::Directory(DirectoryChange::LossAccepted(partition))
             | Record::Storage(StorageChange::PartitionRestored(partition, _)) => {
                 ((*partition, *partition), None)
             }
-            Record::Storage(StorageChange::MetadataRestored { .. }) => (EVERYTHING, None),
+            Record::Storage(StorageChange::MetadataRestored { .. })
+            | Record::Directory(DirectoryChange::Departed(..) | DirectoryChange::Arrived(..)) => {
+                (EVERYTHING, None)
+            }
             Record::Access(
                 access::AccessChange::Enforced(_)
                 | access::AccessChange::AclAdded(_)
@@ -94,6 +99,7 @@ impl ClusterMetadata {
             | Record::ProducerIdsReserved { .. }
             | Record::Access(_)
             | Record::Client(_)
+            | Record::Directory(DirectoryChange::DeclaredLost(_))
             | Record::Link(_)
             | Record::Queue(_)
             | Record::Schema(_)

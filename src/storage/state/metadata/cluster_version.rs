@@ -46,9 +46,12 @@ impl ClusterVersion {
     pub const CLIENT_APIS: Self = Self(15);
     /// Adds cluster links.
     pub const LINKS: Self = Self(16);
+    /// Adds replicas that wait for their data directory, and the evidence of a reverted directory.
+    pub const MISSING_REPLICAS: Self = Self(17);
     /// The highest cluster version that this binary supports. The `next-level` test feature adds
     /// one to simulate a future release.
-    pub const NEWEST: Self = Self(Self::LINKS.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
+    pub const NEWEST: Self =
+        Self(Self::MISSING_REPLICAS.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
 
     /// Checks that a cluster of this version has the version that `feature` needs.
     ///

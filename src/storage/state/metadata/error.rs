@@ -43,7 +43,9 @@ pub struct ControllerError {
 }
 
 impl ControllerError {
-    pub(super) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+    /// Creates an error.
+    #[doc(hidden)]
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self {
             kind,
             message: message.into(),

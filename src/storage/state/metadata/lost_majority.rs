@@ -309,6 +309,7 @@ impl ClusterMetadata {
             self.given_up.insert(lost.directory);
         }
         (lost.directory, lost.endpoints, lost.controller) = (DirectoryId::default(), None, None);
+        self.give_up_missing(broker);
 
         let all = self.topics.values().flat_map(|topic| {
             (0..).zip(&topic.partitions).map(|(at, _)| PartitionId {

@@ -77,6 +77,16 @@ impl ClusterMetadata {
             .map(|it| it.broker)
     }
 
+    /// Caps `min.insync.replicas` at the replication factor. During a reassignment, that is the lower
+    /// of the old and the new one, because added replicas do not vote yet.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn required_replicas(&self, partition: PartitionId, configured: usize) -> usize {
+        let before = (self.moving.get(&partition)).and_then(|it| it.original_replicas.as_deref());
+        let factors = self.replicas(partition).into_iter().chain(before);
+        factors.map(<[_]>::len).min().unwrap_or(0).min(configured)
+    }
+
     /// Returns the voters that a recovered partition can have for now, if brokers that were declared
     /// lost would otherwise keep its other replicas from becoming voters.
     #[must_use]

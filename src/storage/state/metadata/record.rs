@@ -56,6 +56,8 @@ const BALANCER: u8 = 22;
 const CLIENT: u8 = 23;
 /// Requires cluster version 16.
 const LINK: u8 = 24;
+/// Requires cluster version 17.
+const DIRECTORY: u8 = 25;
 
 // Kafka's resource type codes. `RESOURCE_ALL_BROKERS` is specific to Ottla.
 const RESOURCE_TOPIC: u8 = 2;
@@ -248,6 +250,9 @@ pub enum Record {
     Client(ClientChange),
     /// A cluster link or a mirror has changed.
     Link(LinkChange),
+    /// A broker's data directory has changed, or was given up.
+    #[doc(hidden)]
+    Directory(DirectoryChange),
 }
 
 /// Encodes records as a single log entry, so that they take effect atomically.
@@ -274,6 +279,18 @@ pub fn decode_entry(bytes: &[u8]) -> Result<Vec<Record>, StateError> {
 }
 
 impl Record {
+    /// Returns the partition whose replicas this record changes, if any.
+    pub(super) const fn reassigned_partition(&self) -> Option<PartitionId> {
+        match self {
+            Self::ReplicaReplaced { partition, .. }
+            | Self::ReplicasChanged { partition, .. }
+            | Self::ReplicasSettled { partition, .. }
+            | Self::ReplicaDropped { partition, .. }
+            | Self::ReplicaRefounded { partition, .. } => Some(*partition),
+            _ => None,
+        }
+    }
+
     fn write(&self, out: &mut Writer) {
         match self {
             Self::ClusterFounded { cluster_id } => {
@@ -372,6 +389,10 @@ impl Record {
                 out.u8(LINK);
                 change.write(out);
             }
+            Self::Directory(change) => {
+                out.u8(DIRECTORY);
+                change.write(out);
+            }
             Self::Client(change) => {
                 out.u8(CLIENT);
                 change.write(out);
@@ -460,6 +481,7 @@ impl Record {
             SCHEMA => Self::Schema(SchemaUpdate::read(from)?),
             BALANCER => Self::Balancer(BalancerChange::read(from)?),
             LINK => Self::Link(LinkChange::read(from)?),
+            DIRECTORY => Self::Directory(DirectoryChange::read(from)?),
             CLIENT => Self::Client(ClientChange::read(from)?),
             STORAGE => Self::Storage(StorageChange::read(from)?),
             BROKER_LOST => Self::BrokerLost {
@@ -561,6 +583,85 @@ pub(super) fn read_endpoints(from: &mut Reader<'_>) -> Result<Endpoints, StateEr
             .map_err(|_| StateError::Invalid("port: out of range"))?,
         rack: from.text("rack")?.to_owned(),
     })
+}
+
+const DEPARTED: u8 = 1;
+const ARRIVED: u8 = 2;
+const LOSS_ACCEPTED: u8 = 3;
+const DECLARED_LOST: u8 = 4;
+
+/// A directory that asks to be registered for a broker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Arrival {
+    /// The epoch that it begins. An empty directory begins with 0.
+    pub epoch: u64,
+    /// Its previous epoch and its write count, unless it is known to lack writes of that epoch.
+    pub holds: Option<(u64, u64)>,
+}
+
+/// A change to the data directories.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DirectoryChange {
+    /// A broker no longer has its registered directory, which was last seen with this write count.
+    Departed(BrokerId, u64),
+    /// A broker's registered directory begins an epoch.
+    Arrived(BrokerId, Arrival),
+    /// A partition continues from the longest log that it has.
+    LossAccepted(PartitionId),
+    /// No broker may use this directory again.
+    DeclaredLost(DirectoryId),
+}
+
+impl DirectoryChange {
+    fn write(&self, out: &mut Writer) {
+        match self {
+            Self::Departed(broker, count) => {
+                out.u8(DEPARTED);
+                out.i32(broker.0);
+                out.u64(*count);
+            }
+            Self::Arrived(broker, Arrival { epoch, holds }) => {
+                out.u8(ARRIVED);
+                out.i32(broker.0);
+                out.u64(*epoch);
+                out.u8(u8::from(holds.is_some()));
+                if let Some((epoch, count)) = holds {
+                    out.u64(*epoch);
+                    out.u64(*count);
+                }
+            }
+            Self::LossAccepted(partition) => {
+                out.u8(LOSS_ACCEPTED);
+                write_partition(out, *partition);
+            }
+            Self::DeclaredLost(directory) => {
+                out.u8(DECLARED_LOST);
+                out.raw(&directory.0);
+            }
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
+        Ok(match from.u8("directory change")? {
+            DEPARTED => Self::Departed(BrokerId(from.i32("broker id")?), from.u64("write count")?),
+            ARRIVED => {
+                let (broker, epoch) = (BrokerId(from.i32("broker id")?), from.u64("epoch")?);
+                let holds = match from.u8("previous epoch presence flag")? {
+                    0 => None,
+                    _ => Some((from.u64("previous epoch")?, from.u64("write count")?)),
+                };
+                Self::Arrived(broker, Arrival { epoch, holds })
+            }
+            LOSS_ACCEPTED => Self::LossAccepted(read_partition(from)?),
+            DECLARED_LOST => Self::DeclaredLost(DirectoryId(from.array("directory id")?)),
+            tag => {
+                return Err(StateError::Newer {
+                    what: "directory change",
+                    number: tag.into(),
+                });
+            }
+        })
+    }
 }
 
 fn write_partitions(out: &mut Writer, partitions: &[Vec<ReplicaId>]) {

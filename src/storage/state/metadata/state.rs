@@ -12,6 +12,7 @@ use ottla_base::sync::order;
 
 use super::balancer_settings::BalancerSettings;
 use super::cluster_version::ClusterVersion;
+use super::missing_replicas::MissingReplicas;
 use super::names::collision_key;
 use super::pending_reassignment::PendingReassignment;
 use super::queue_registry::{QueueChange, QueueRegistry};
@@ -96,6 +97,7 @@ pub struct ClusterMetadata {
     /// The partitions that await recovery after their majority was declared lost, each with its
     /// surviving replicas.
     pub(super) without_majority: BTreeMap<PartitionId, Vec<ReplicaId>>,
+    pub(super) missing: MissingReplicas,
     pub(super) level: ClusterVersion,
     pub(super) access: Access,
     pub(super) clients: ClientRegistry,
@@ -276,6 +278,15 @@ impl ClusterMetadata {
     /// Applies one record of the entry at index `at`. Returns `false` if the record was skipped as
     /// invalid in the current state.
     pub(super) fn apply_record(&mut self, record: Record, at: RaftIndex) -> bool {
+        let reassigned = record.reassigned_partition();
+        let fits = self.apply_by_kind(record, at);
+        if let Some(partition) = reassigned {
+            self.prune_missing(partition);
+        }
+        fits
+    }
+
+    fn apply_by_kind(&mut self, record: Record, at: RaftIndex) -> bool {
         match record {
             Record::ClusterFounded { cluster_id } => {
                 let fits = self.cluster_id.is_none();
@@ -394,6 +405,7 @@ impl ClusterMetadata {
                 true
             }
             Record::Link(change) => self.apply_link(change),
+            Record::Directory(change) => self.apply_directory(&change),
             Record::Balancer(change) => self.apply_balancer(change),
             Record::Storage(change) => self.apply_storage(change, at),
             Record::ReplicaRefounded {
@@ -451,6 +463,8 @@ impl ClusterMetadata {
         scope.take_from(&mut self.founders);
         scope.take_from(&mut self.moving);
         scope.take_from(&mut self.without_majority);
+        self.missing
+            .update(|_, missing| drop(scope.take_from(missing)));
         self.partitions -= topic.partitions.len();
         topic
             .partitions
@@ -714,6 +728,9 @@ impl ClusterMetadata {
         if self.level >= ClusterVersion::LINKS {
             self.links = LinkRegistry::read(from)?;
         }
+        if self.keeps_missing_replicas() {
+            self.missing = MissingReplicas::read(from)?;
+        }
         self.queues.set_defaults(&self.default_broker_configs);
         Ok(())
     }
@@ -858,6 +875,9 @@ impl StateMachine for ClusterMetadata {
         }
         if self.level >= ClusterVersion::LINKS {
             self.links.write(&mut tail);
+        }
+        if self.keeps_missing_replicas() {
+            self.missing.write(&mut tail);
         }
         Box::new(move || {
             if version >= SCHEMAS_SNAPSHOT_VERSION {

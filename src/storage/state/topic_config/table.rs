@@ -492,7 +492,9 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: ConfigType::Boolean,
         default: "false",
         valid: Validator::Any,
-        doc: "Whether a replica that lacks acknowledged records may be elected leader. Accepted \
-              but ignored, because Raft never elects such a replica.",
+        doc: "Whether a partition continues from its longest log, or empty, when the data directories \
+              with most of its replicas were replaced or reverted. Acknowledged records may then be \
+              lost. Otherwise it waits for them, or for `ottla cluster accept-loss`. It never \
+              applies to brokers that are only offline.",
     },
 ];

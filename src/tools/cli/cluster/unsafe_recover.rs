@@ -11,7 +11,7 @@ use ottla_admin_client::configs::SET;
 use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::counted;
 use ottla_base::ids::BrokerId;
-use ottla_broker::unsafe_recover::{NamedPartition, RecoveryPlan, unsafe_recover};
+use ottla_broker::unsafe_recover::{NamedPartition, RecoveryPlan, recover_without};
 use ottla_cli_common::connect::{Connect, Failure, Format, finish};
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::json::with_deprecated_keys;
@@ -76,8 +76,12 @@ pub struct Args {
     #[arg(long, conflicts_with_all = ["config", "data_dir"])]
     running: bool,
     /// The ids of the permanently lost brokers.
-    #[arg(long, value_name = "ID,...", value_delimiter = ',', required = true, value_parser = value::number(0, i32::MAX))]
+    #[arg(long, value_name = "ID,...", value_delimiter = ',', required_unless_present = "reverted", value_parser = value::number(0, i32::MAX))]
     lost: Vec<i32>,
+    /// The ids of brokers that wait because their data directory was reverted. They keep it, and the
+    /// cluster's metadata continues from this broker's log.
+    #[arg(long, value_name = "ID,...", value_delimiter = ',', conflicts_with = "running", value_parser = value::number(0, i32::MAX))]
+    reverted: Vec<i32>,
     /// Perform the recovery. Without this flag, only print what would be done and what would be
     /// lost.
     #[arg(long)]
@@ -102,8 +106,8 @@ pub fn run(args: &Args) -> Exit {
         Ok(disk) => disk,
         Err(exit) => return exit,
     };
-    let lost: Vec<BrokerId> = args.lost.iter().copied().map(BrokerId).collect();
-    match unsafe_recover(&disk, &lost, args.apply) {
+    let [lost, reverted] = [&args.lost, &args.reverted].map(|ids| without(ids, &[]));
+    match recover_without(&disk, (&lost, &reverted), args.apply) {
         Ok(plan) => match print(&plan, args.apply, args.format) {
             Ok(()) => Exit::Done,
             Err(failure) => finish(Err(failure)),

@@ -223,9 +223,9 @@ fn check_effective_configs(topic: &str, configs: &Configs, findings: &mut Findin
             .insert(topic.to_owned());
     }
     if is_on(UNCLEAN_ELECTION) {
-        let message = "Ottla has no unclean leader election. A partition that has lost a majority \
-                       of its replicas stays unavailable until they return.";
-        let fix = "If the replicas are lost for good, run `ottla cluster unsafe-recover`. Add it \
+        let message = "Ottla elects no replica that is behind while the others are offline. This \
+                       config only lets a partition continue without a data directory that was replaced.";
+        let fix = "If the brokers are lost for good, run `ottla cluster unsafe-recover`. Add it \
                    to your runbook.";
         findings
             .difference(Check::UncleanElection, message, fix)

@@ -1,0 +1,189 @@
+//! Shares the evidence about data directories between the heartbeats and the broker (decision 44).
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_base::flaws::{Flaw, Flaws};
+use ottla_base::ids::{BrokerId, LogId};
+use ottla_base::sync::Mutex;
+use ottla_log::journal::Journal;
+use ottla_log::witness::{DirectoryVersion, Lineage, Verdict, Witness};
+use tokio::sync::Notify;
+
+/// A broker's [`Witness`], and what of it is durable.
+pub struct DirectoryWitness {
+    journal: Arc<Journal>,
+    flaws: Flaws,
+    state: Mutex<State>,
+    /// Notified when the directory turns out to be reverted.
+    pub reverted: Notify,
+}
+
+struct State {
+    witness: Witness,
+    /// The durable lineage, which heartbeats carry. Empty until the first write is counted.
+    announced: Bytes,
+    has_news: bool,
+    /// Whether the cluster version allows the state to be stored.
+    is_enabled: bool,
+    is_running: bool,
+    /// Whether a peer's heartbeat has shown, before this run began, that it has gone on from an older copy.
+    has_met_fork: bool,
+    /// What a reverted controller replica has learned that it may have acknowledged.
+    controller_floor: Option<LogId>,
+}
+
+impl DirectoryWitness {
+    /// Reads the state of the directory with the id `directory` from its journal.
+    pub fn open(journal: &Arc<Journal>, directory: [u8; 16], flaws: Flaws) -> Arc<Self> {
+        let stored = journal.witness();
+        let stored = stored.filter(|it| it.own.version.directory == directory);
+        let state = State {
+            announced: (stored.as_ref().map(|it| it.own.to_bytes())).unwrap_or_default(),
+            is_enabled: stored.is_some(),
+            witness: stored.map_or_else(|| Witness::new(directory), Arc::unwrap_or_clone),
+            has_news: false,
+            is_running: false,
+            has_met_fork: false,
+            controller_floor: None,
+        };
+        Arc::new(Self {
+            journal: Arc::clone(journal),
+            flaws,
+            state: Mutex::new(state),
+            reverted: Notify::new(),
+        })
+    }
+
+    /// Reads the state, including changes that are not durable yet.
+    pub fn read<T>(&self, read: impl FnOnce(&Witness) -> T) -> T {
+        read(&self.state.lock().witness)
+    }
+
+    /// Changes the state. Requires cluster version 17.
+    pub fn change<T>(&self, change: impl FnOnce(&mut Witness) -> T) -> T {
+        let mut state = self.state.lock();
+        (state.is_enabled, state.has_news) = (true, true);
+        change(&mut state.witness)
+    }
+
+    /// Returns whether the state has changed since it was last stored.
+    pub fn has_news(&self) -> bool {
+        let state = self.state.lock();
+        state.has_news && state.is_enabled
+    }
+
+    /// Makes the state durable, and announces it from then on. Calls must not overlap.
+    ///
+    /// # Errors
+    /// Fails if the journal is full or has failed.
+    pub async fn store(&self) -> io::Result<()> {
+        let witness = {
+            let mut state = self.state.lock();
+            state.has_news = false;
+            state.witness.clone()
+        };
+        let (lineage, (done, stored)) = (witness.own.to_bytes(), tokio::sync::oneshot::channel());
+        let done = Box::new(move |outcome| drop(done.send(outcome)));
+        self.journal.put_witness(witness, done);
+        let outcome = stored.await.map_err(io::Error::other)?;
+
+        let mut state = self.state.lock();
+        match outcome {
+            Ok(()) => state.announced = lineage,
+            Err(_) => state.has_news = true,
+        }
+        outcome
+    }
+
+    /// Returns whether no replica may be opened before a new epoch has begun.
+    pub fn is_reverted(&self) -> bool {
+        self.read(Witness::is_reverted)
+    }
+
+    /// Records that this process may write to its logs from now on.
+    pub fn begin_run(&self, time_ms: u64) {
+        self.change(|witness| witness.begin_run(time_ms));
+        let mut state = self.state.lock();
+        (state.is_running, state.controller_floor) = (true, None);
+    }
+
+    /// Returns whether [`Self::begin_run`] has been called.
+    pub fn is_running(&self) -> bool {
+        self.state.lock().is_running
+    }
+
+    /// Returns whether a heartbeat has shown that the peers have continued without this directory's history.
+    pub fn has_met_fork(&self) -> bool {
+        self.state.lock().has_met_fork
+    }
+
+    /// Lets the controller replica of a reverted directory vote for logs that reach `floor`.
+    pub fn set_controller_floor(&self, floor: LogId) {
+        self.state.lock().controller_floor = Some(floor);
+    }
+
+    /// Returns whether the controller replica has yet to learn what it may have forgotten.
+    pub fn is_controller_unsafe(&self) -> bool {
+        let state = self.state.lock();
+        state.witness.is_reverted() && state.controller_floor.is_none()
+    }
+
+    /// Returns whether the controller replica may support a candidate whose log ends with `last`.
+    pub(crate) fn may_elect_controller(&self, last: Option<LogId>) -> bool {
+        !self.is_controller_unsafe()
+            && last.unwrap_or_default() >= self.state.lock().controller_floor.unwrap_or_default()
+    }
+
+    /// Takes what a peer has seen of this directory as evidence, if it is any.
+    pub fn hear(&self, seen: DirectoryVersion) {
+        self.add_evidence(|witness| witness.hear(seen));
+    }
+
+    /// Records that a log lacks an entry that it has acknowledged. Below cluster version 17, the
+    /// replica only catches up again.
+    pub(crate) fn note_lost_entry(&self) {
+        let is_enabled = self.state.lock().is_enabled;
+        if is_enabled {
+            self.add_evidence(Witness::note_lost_entry);
+        }
+    }
+
+    fn add_evidence(&self, add: impl FnOnce(&mut Witness)) {
+        if self.flaws.has(Flaw::RevertIgnored) {
+            return;
+        }
+        let mut state = self.state.lock();
+        let before = state.witness.evidence();
+        add(&mut state.witness);
+        let evidence = state.witness.evidence();
+        if evidence != before {
+            (state.is_enabled, state.has_news) = (true, true);
+            drop(state);
+            self.reverted.notify_one();
+        }
+    }
+
+    /// Writes to the disk and syncs it, and then drops `guard`.
+    pub(crate) fn probe_disk(&self, guard: impl Send + 'static) {
+        self.journal.probe(Box::new(move |_| drop(guard)));
+    }
+
+    pub(crate) fn announced(&self) -> Bytes {
+        self.state.lock().announced.clone()
+    }
+
+    /// Records the lineage in a peer's heartbeat. Returns the evidence against it, if there is any.
+    pub(crate) fn observe(&self, peer: BrokerId, lineage: Bytes) -> Option<DirectoryVersion> {
+        let lineage = Lineage::from_bytes(lineage)?;
+        let mut state = self.state.lock();
+        let observed = state.witness.observe(peer, &lineage);
+        state.has_news |= observed == Ok(true);
+        let seen = observed.err()?;
+        // It is too late to tell the peer, so this broker must stay out.
+        let is_late = !state.is_running && lineage.judge(seen) == Verdict::Forked;
+        state.has_met_fork |= is_late;
+        (!is_late).then_some(seen)
+    }
+}
