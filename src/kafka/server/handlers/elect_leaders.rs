@@ -4,6 +4,7 @@
 //! election is not supported: a replica that is missing acknowledged records never becomes leader.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures::future::join_all;
 use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex};
@@ -13,12 +14,18 @@ use ottla_protocol::messages::elect_leaders::{PartitionResult, ReplicaElectionRe
 use ottla_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use ottla_protocol::value::Text;
 use ottla_state::access::Operation;
+use tokio::time::Instant;
 
 use crate::call::Call;
 use crate::context::Context;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
+/// How long a transfer or an election that is already under way may take.
+const TRANSFER_WAIT: Duration = Duration::from_secs(3);
+/// The same while a partition has no leader, because many elections at once are slow.
+const ELECTION_WAIT: Duration = Duration::from_secs(8);
+const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The election state of one requested partition. `id` is `None` if the partition does not exist.
 struct PartitionElection {
@@ -65,14 +72,11 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
         }
     };
 
-    for asked in topics.iter_mut().flat_map(|(_, partitions)| partitions) {
-        if let Some(id) = asked.id {
-            asked.outcome = known_outcome(context, id, election_type);
-        }
-    }
-    elect(
+    let all = topics.iter_mut().flat_map(|(_, partitions)| partitions);
+    elect_until_settled(
         context,
-        topics.iter_mut().flat_map(|(_, partitions)| partitions),
+        all.filter(|it| it.id.is_some()).collect(),
+        election_type,
     )
     .await;
 
@@ -162,14 +166,51 @@ fn known_outcome(context: &Context, id: PartitionId, election_type: i8) -> Error
             None => ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE,
         };
     }
-    let preferred = context
-        .controller
-        .read(|controller| Some(controller.replicas(id)?.first()?.broker));
-    match (leader, preferred) {
+    match (leader, preferred_broker(context, id)) {
         (Some(leader), Some(preferred)) if leader == preferred => ErrorCode::ELECTION_NOT_NEEDED,
         (Some(_), Some(preferred)) if context.is_alive(preferred) => ErrorCode::NONE,
         _ => ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
     }
+}
+
+/// Elects the leaders, and looks again at the partitions that were between two leaders, as when their
+/// leadership is returning by itself.
+async fn elect_until_settled(context: &Context, mut open: Vec<&mut PartitionElection>, kind: i8) {
+    let (mut since, mut is_first) = (Instant::now(), true);
+    loop {
+        for asked in &mut open {
+            if let Some(id) = asked.id {
+                asked.outcome = known_outcome(context, id, kind);
+            }
+        }
+        elect(context, open.iter_mut().map(|it| &mut **it)).await;
+
+        let before = open.len();
+        open.retain(|asked| {
+            let preferred = asked.id.and_then(|id| preferred_broker(context, id));
+            asked.outcome == ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE
+                && preferred.is_some_and(|it| context.is_alive(it) && context.node.can_write(it))
+        });
+        if !is_first && open.len() < before {
+            since = Instant::now();
+        }
+        let is_leaderless =
+            |it: &&mut PartitionElection| it.id.is_some_and(|id| context.leader(id).is_none());
+        let limit = match open.iter().any(is_leaderless) {
+            true => ELECTION_WAIT,
+            false => TRANSFER_WAIT,
+        };
+        if open.is_empty() || (!is_first && since.elapsed() >= context.node.timing().extend(limit))
+        {
+            return;
+        }
+        is_first = false;
+        tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
+    }
+}
+
+fn preferred_broker(context: &Context, id: PartitionId) -> Option<BrokerId> {
+    (context.controller).read(|controller| Some(controller.replicas(id)?.first()?.broker))
 }
 
 /// Asks all current leaders concurrently to transfer leadership to the preferred replicas.
@@ -191,8 +232,6 @@ async fn elect(context: &Context, all: impl Iterator<Item = &mut PartitionElecti
             asked.outcome = match elected {
                 ElectionOutcome::Done => ErrorCode::NONE,
                 ElectionOutcome::NotNeeded => ErrorCode::ELECTION_NOT_NEEDED,
-                // The contacted broker is no longer the leader. If the client retries, the request
-                // goes to the new leader.
                 ElectionOutcome::NotLeader | ElectionOutcome::Unavailable => {
                     ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE
                 }
