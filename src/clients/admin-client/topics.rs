@@ -77,7 +77,7 @@ pub async fn delete_topics_by_id(
         },
         timeout_ms: i32::try_from(client.timeout().as_millis()).unwrap_or(i32::MAX),
     };
-    let mut results = client.call_controller(&request).await?.responses;
+    let mut results = client.call_within_quota(&request).await?.responses;
     let names: BTreeMap<_, _> = ids.iter().map(|(name, id)| (id, name)).collect();
     for result in &mut results {
         if let Some(name) = names.get(&result.topic_id) {
@@ -202,7 +202,7 @@ async fn send_create_topic(
         timeout_ms: i32::try_from(client.timeout().as_millis()).unwrap_or(i32::MAX),
         validate_only,
     };
-    for result in client.call_controller(&request).await?.topics {
+    for result in client.call_within_quota(&request).await?.topics {
         if result.error_code == ErrorCode::TOPIC_ALREADY_EXISTS {
             return Ok(false);
         }

@@ -180,6 +180,7 @@ impl Connect {
             },
             sources,
         ) = self.resolve(profile)?;
+        ottla_client::observe_throttling(note_throttling);
         let client = match self.login.credentials(profile, scheme) {
             Ok(credentials) => Client::connect(&addresses, credentials, self.timeout)
                 .await
@@ -282,6 +283,20 @@ pub fn finish(result: Result<(), Failure>) -> Exit {
         None => {}
     }
     exit
+}
+
+/// Explains the first noticeable wait for a quota, which would otherwise look like a hang.
+fn note_throttling(broker: &str, time: Duration) {
+    static NOTED: Once = Once::new();
+    if time >= Duration::from_secs(1) {
+        NOTED.call_once(|| {
+            notice!(
+                "ottla: a quota on broker {} slows this command down, now by {} s; see `ottla quota list`",
+                shown(broker),
+                time.as_secs()
+            );
+        });
+    }
 }
 
 /// Returns whether no bootstrap broker accepted a connection.

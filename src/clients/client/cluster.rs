@@ -228,7 +228,8 @@ impl Client {
         self.any().await?.call(request, timeout).await
     }
 
-    /// Sends a request to the controller, or to any broker if the controller is unknown.
+    /// Sends a request to the controller, or to any broker if the controller is unknown. Any Ottla
+    /// broker forwards it, and follows a failover that this client would miss.
     ///
     /// # Errors
     /// Fails if no response arrives. The caller must check the error codes in the response.
@@ -236,7 +237,7 @@ impl Client {
         &mut self,
         request: &R,
     ) -> Result<R::Response, ClientError> {
-        if !self.brokers.contains_key(&self.controller) {
+        if self.first.is_ottla() || !self.brokers.contains_key(&self.controller) {
             return self.call_any(request).await;
         }
         self.call_broker(self.controller, request).await

@@ -22,8 +22,8 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::frame;
 use ottla_protocol::frame::SIZE_BYTES;
 use ottla_protocol::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, SaslAuthenticateRequest,
-    SaslHandshakeRequest,
+    ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, ProduceRequest,
+    SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 use ottla_protocol::wire::{Message, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -33,6 +33,7 @@ use crate::credentials::{Credentials, Login, explain_tls_error};
 use crate::error::ClientError;
 use crate::sasl::SaslExchange;
 use crate::stream::Stream;
+use crate::throttle::Throttle;
 use crate::transport::{RemoteCluster, Transport};
 
 /// The client id that this client sends, which appears in the broker's logs.
@@ -132,6 +133,9 @@ pub struct Connection {
     /// all references to it.
     spare: Option<Bytes>,
     usable: bool,
+    throttle: Throttle,
+    /// Whether the broker has told this connection how long the produce quota throttles it.
+    knows_produce_throttle: bool,
 }
 
 impl Connection {
@@ -190,6 +194,8 @@ impl Connection {
                 due: VecDeque::new(),
                 spare: None,
                 usable: true,
+                throttle: Throttle::default(),
+                knows_produce_throttle: false,
             };
             connection.versions = connection
                 .negotiate_versions(patience)
@@ -332,6 +338,47 @@ impl Connection {
         self.receive::<R>(self.patience).await
     }
 
+    /// Waits until the broker will read a request at once.
+    async fn prepare(&mut self, api: ApiKey) -> Result<(), ClientError> {
+        if api == ApiKey::Produce && !self.knows_produce_throttle {
+            self.produce_throttle().await?;
+        }
+        self.throttle.wait(&self.broker).await;
+        self.reauthenticate_if_due().await
+    }
+
+    /// Returns how long a quota delays the next Produce request.
+    ///
+    /// Ottla throttles a new connection of a client that is over its quota. It says for how long in
+    /// its response to an empty request.
+    pub(crate) fn produce_throttle(&mut self) -> BoxFuture<'_, Result<Duration, ClientError>> {
+        Box::pin(async move {
+            if !self.knows_produce_throttle && self.announces_throttle() && self.due.is_empty() {
+                self.throttle.wait(&self.broker).await;
+                self.reauthenticate_if_due().await?;
+                let empty = ProduceRequest {
+                    acks: -1,
+                    ..Default::default()
+                };
+                self.send_at(self.version(ApiKey::Produce)?, &empty, true)
+                    .await?;
+                self.receive::<ProduceRequest>(self.patience).await?;
+            }
+            self.knows_produce_throttle = true;
+            Ok(self.throttle.left())
+        })
+    }
+
+    /// Ottla 0.4 introduced both this API and the prompt response to an empty Produce request.
+    fn announces_throttle(&self) -> bool {
+        self.versions.of(ApiKey::OttlaAcceptLoss).is_some()
+    }
+
+    /// Returns whether the broker is an Ottla broker that says so with its own APIs.
+    pub(crate) fn is_ottla(&self) -> bool {
+        self.versions.of(ApiKey::OttlaDescribeHealth).is_some()
+    }
+
     async fn reauthenticate_if_due(&mut self) -> Result<(), ClientError> {
         let is_due = self.due.is_empty() && self.renew_at.is_some_and(|at| at <= Instant::now());
         if is_due {
@@ -461,12 +508,13 @@ impl Connection {
         self.receive::<R>(patience).await
     }
 
-    /// Sends a request without waiting. Use [`Connection::receive`] to get the response.
+    /// Sends a request once no quota throttles the connection. Use [`Connection::receive`] to get the
+    /// response.
     ///
     /// # Errors
     /// Fails if the request cannot be sent.
     pub async fn send<R: Request>(&mut self, request: &R) -> Result<(), ClientError> {
-        self.reauthenticate_if_due().await?;
+        self.prepare(R::API).await?;
         self.send_at(self.version(R::API)?, request, true).await
     }
 
@@ -475,7 +523,7 @@ impl Connection {
     /// # Errors
     /// Fails if the request cannot be sent.
     pub async fn send_unanswered<R: Request>(&mut self, request: &R) -> Result<(), ClientError> {
-        self.reauthenticate_if_due().await?;
+        self.prepare(R::API).await?;
         self.send_at(self.version(R::API)?, request, false).await
     }
 
@@ -547,8 +595,9 @@ impl Connection {
                 Transport::Socket(_) => frame::RESPONSE_MAX_BYTES,
                 Transport::Network(_) => REMOTE_RESPONSE_BYTES_MAX,
             };
+            // The broker may not have read a pipelined request yet.
             let read = timeout(
-                patience,
+                patience.saturating_add(self.throttle.left()),
                 read_frame_within(&mut self.stream.io(), self.spare.take(), limit),
             )
             .await;
@@ -586,7 +635,7 @@ impl Connection {
     ) -> Result<M, ClientError> {
         let expected = self.due.pop_front().expect("a request is in flight");
         let decoded = frame::decode_response(frame, version);
-        let (got, message) = decoded.map_err(|source| {
+        let (got, message): (_, M) = decoded.map_err(|source| {
             self.usable = false;
             ClientError::Malformed {
                 broker: self.broker.clone(),
@@ -601,6 +650,7 @@ impl Connection {
                 got,
             });
         }
+        self.throttle.note(message.throttle_ms());
         Ok(message)
     }
 

@@ -17,6 +17,7 @@ mod credentials;
 mod deprecated;
 mod error;
 mod leaders;
+mod mutation;
 pub mod partitioner;
 mod pipeline;
 mod pool;
@@ -29,6 +30,7 @@ mod share_consumer;
 mod shared;
 pub mod static_member;
 mod stream;
+mod throttle;
 mod transaction;
 mod transport;
 
@@ -43,9 +45,11 @@ pub use connection::{
 pub use credentials::{Credentials, Login, read_secret, secret};
 pub use error::ClientError;
 pub use leaders::{ListedOffset, OffsetSpec, fetch_request, group_by_leader};
+pub use mutation::Mutation;
 pub use retry::{RETRY_PAUSE, Retry};
 pub use share_consumer::{Acknowledge, AcquiredRecord, ShareConsumer};
 pub use shared::SharedClient;
 pub use stream::Stream;
+pub use throttle::observe_throttling;
 pub use transaction::{TransactionCoordinator, TransactionManager};
 pub use transport::RemoteCluster;

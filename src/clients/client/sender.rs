@@ -211,6 +211,22 @@ impl Sender {
         self.written.values().map(|written| written.records).sum()
     }
 
+    /// Returns how long a quota would delay a send to these partitions. A leader that does not respond
+    /// promptly is left to that send.
+    pub async fn throttle_time(&mut self, partitions: &[i32]) -> Duration {
+        let mut longest = Duration::ZERO;
+        for leader in group_by_leader(&self.topic, partitions)
+            .unwrap_or_default()
+            .into_keys()
+        {
+            let ask = async { self.client.broker(leader).await?.produce_throttle().await };
+            if let Ok(Ok(time)) = tokio::time::timeout(Duration::from_secs(1), ask).await {
+                longest = longest.max(time);
+            }
+        }
+        longest
+    }
+
     /// Sends a batch to each of these partitions, and returns when all are acknowledged.
     pub fn send(
         &mut self,
@@ -241,9 +257,9 @@ impl Sender {
                 );
             }
 
-            let until = Instant::now() + self.client.timeout();
+            let mut until = Instant::now() + self.client.timeout();
             loop {
-                let trouble = self.send_once(&mut left).await?;
+                let trouble = self.send_once(&mut left, &mut until).await?;
                 if left.is_empty() {
                     return Ok(());
                 }
@@ -257,10 +273,11 @@ impl Sender {
     }
 
     /// Sends the batches in `left` to their leaders and removes the acknowledged ones. Returns
-    /// `Ok(Some(_))` for a retriable error.
+    /// `Ok(Some(_))` for a retriable error. A wait for a quota postpones `until`.
     async fn send_once(
         &mut self,
         left: &mut BTreeMap<i32, EncodedBatch>,
+        until: &mut Instant,
     ) -> Result<Option<ClientError>, ClientError> {
         let partitions: Vec<i32> = left.keys().copied().collect();
         let mut errors = Vec::new();
@@ -268,7 +285,10 @@ impl Sender {
         for (leader, partitions) in group_by_leader(&self.topic, &partitions)? {
             let request = self.request(&partitions, left);
             match self.send_to(leader, &request).await {
-                Ok(()) => asked.push((leader, partitions)),
+                Ok(waited) => {
+                    *until += waited;
+                    asked.push((leader, partitions));
+                }
                 Err(error) => errors.push(error),
             }
         }
@@ -326,13 +346,20 @@ impl Sender {
         }
     }
 
-    async fn send_to(&mut self, leader: i32, request: &ProduceRequest) -> Result<(), ClientError> {
+    /// Returns how long a quota delayed the request.
+    async fn send_to(
+        &mut self,
+        leader: i32,
+        request: &ProduceRequest,
+    ) -> Result<Duration, ClientError> {
         let connection = self.client.broker(leader).await?;
+        let delay = connection.produce_throttle().await?;
         if self.acks == 0 {
-            connection.send_unanswered(request).await
+            connection.send_unanswered(request).await?;
         } else {
-            connection.send(request).await
+            connection.send(request).await?;
         }
+        Ok(delay)
     }
 
     async fn accept(

@@ -35,6 +35,10 @@ pub trait Wire: Sized {
     }
     /// Sets the `throttle_time_ms` field, if the value has one in the given version.
     fn set_throttle(&mut self, _version: i16, _ms: i32) {}
+    /// Returns the `throttle_time_ms` field, or 0 if the value has none.
+    fn throttle_ms(&self) -> i32 {
+        0
+    }
 }
 
 /// A type with a null encoding, so that an `Option` of it can also appear in messages.
@@ -459,7 +463,7 @@ macro_rules! field {
     };
 }
 
-/// Generates [`Wire::set_throttle`] for the `throttle_time_ms` field, and nothing for any other
+/// Generates the accessors of [`Wire`] for the `throttle_time_ms` field, and nothing for any other
 /// field.
 #[doc(hidden)]
 #[macro_export]
@@ -469,6 +473,10 @@ macro_rules! throttle {
             if version >= $crate::wire::versions!($($range)+).0 {
                 self.throttle_time_ms = ms;
             }
+        }
+
+        fn throttle_ms(&self) -> i32 {
+            self.throttle_time_ms
         }
     };
     ($($other:tt)+) => {};

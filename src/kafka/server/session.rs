@@ -12,6 +12,7 @@ use ottla_base::ids::{PartitionId, RaftIndex};
 use ottla_base::sync::Mutex;
 use ottla_metrics::TrafficMeter;
 use ottla_protocol::api::ApiKey;
+use ottla_protocol::batch;
 use ottla_protocol::frame::SIZE_BYTES;
 use ottla_protocol::header::RequestHeader;
 use ottla_protocol::value::Text;
@@ -181,12 +182,18 @@ impl Session {
     /// part of the request received so far; the request must not hold any of the memory budget
     /// while it waits. If `front` is too short to decode, the request is treated as a Produce
     /// without a client id.
+    ///
+    /// A Produce request that is too small for a batch does not wait. Its handler mutes the connection,
+    /// and its response tells the client for how long.
     pub(super) fn mute_if_over_quota(&self, context: &Context, front: &[u8]) {
+        let size = front.first_chunk().copied().map(u32::from_be_bytes);
         let front = front.get(SIZE_BYTES..).unwrap_or_default();
         let is_produce = front
             .first_chunk()
             .is_none_or(|key| i16::from_be_bytes(*key) == ApiKey::Produce.key());
-        if self.has_asked[usize::from(is_produce)].swap(true, Relaxed) {
+        if self.has_asked[usize::from(is_produce)].swap(true, Relaxed)
+            || is_produce && size.is_some_and(|it| (it as usize) < batch::HEADER_BYTES)
+        {
             return;
         }
 

@@ -1,7 +1,9 @@
 //! The gateway's errors, in the shape of Confluent's REST Proxy. The HTTP status is the first three
 //! digits of the code.
 
-use axum::http::{StatusCode, header};
+use std::time::Duration;
+
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use ottla_admin_client::registry::RegistryError;
 use ottla_admin_client::serdes::Shortage;
@@ -24,9 +26,12 @@ pub(crate) const OUT_OF_RANGE: u32 = 416;
 pub(crate) const INVALID: u32 = 422;
 pub(crate) const INVALID_SCHEMA: u32 = 42205;
 pub(crate) const SCHEMA_MISMATCH: u32 = 42203;
+pub(crate) const THROTTLED: u32 = 42901;
 pub(crate) const KAFKA_ERROR: u32 = 50002;
 pub(crate) const UNAVAILABLE: u32 = 50301;
 
+/// The member that repeats the `Retry-After` header.
+const RETRY_AFTER: &str = "retry_after_seconds";
 /// The maximum length of a message, which may quote the client's text.
 const MESSAGE_BYTES_MAX: usize = 8 << 10;
 
@@ -53,6 +58,14 @@ impl ApiError {
 
     pub(crate) fn bad_request(message: impl Into<String>) -> Self {
         Self::new(BAD_REQUEST, message)
+    }
+
+    pub(crate) fn throttled(time: Duration) -> Self {
+        let seconds = time.as_secs() + 1;
+        let why = format!(
+            "The caller is over its produce quota. Nothing was written. Try again in {seconds} s."
+        );
+        Self::new(THROTTLED, why).with(RETRY_AFTER, seconds.into())
     }
 
     pub(crate) fn with(mut self, name: &str, value: Value) -> Self {
@@ -91,6 +104,7 @@ impl ApiError {
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let status = self.status();
+        let retry_after = self.details.get(RETRY_AFTER).and_then(Value::as_u64);
         let mut response = (
             status,
             [(header::CONTENT_TYPE, "application/json")],
@@ -98,13 +112,16 @@ impl IntoResponse for ApiError {
         )
             .into_response();
         let extra = match status {
-            StatusCode::UNAUTHORIZED => Some((header::WWW_AUTHENTICATE, CHALLENGE)),
-            StatusCode::SERVICE_UNAVAILABLE => Some((header::RETRY_AFTER, "1")),
+            StatusCode::UNAUTHORIZED => Some((
+                header::WWW_AUTHENTICATE,
+                HeaderValue::from_static(CHALLENGE),
+            )),
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
+                Some((header::RETRY_AFTER, retry_after.unwrap_or(1).into()))
+            }
             _ => None,
         };
-        response
-            .headers_mut()
-            .extend(extra.map(|(name, value)| (name, header::HeaderValue::from_static(value))));
+        response.headers_mut().extend(extra);
         response
     }
 }

@@ -27,6 +27,8 @@ const BATCH_BYTES: usize = 900 << 10;
 /// How long a producer is used before a new one looks for added partitions.
 const PRODUCER_TTL: Duration = Duration::from_secs(300);
 const ACKS_ALL: i16 = -1;
+/// How long a write may wait for a quota before it begins. Callers would give up on a longer wait.
+const THROTTLE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) type Headers = Arc<[(String, Option<Bytes>)]>;
 
@@ -173,9 +175,12 @@ impl Writer<'_> {
                 continue;
             }
             let is_reused = producer.expires < began + PRODUCER_TTL;
-            let Err(error) = self.send_all(&mut producer, topic).await else {
-                producer.give_back();
-                return Ok(());
+            let error = match self.send_all(&mut producer, topic).await {
+                Ok(outcome) => {
+                    producer.give_back();
+                    return outcome;
+                }
+                Err(error) => error,
             };
 
             // The batch that failed with these errors was not appended. A producer that was kept may
@@ -207,14 +212,24 @@ impl Writer<'_> {
         self.pending.values().any(|it| it.len() > 1)
     }
 
-    async fn send_all(&mut self, producer: &mut Producer, topic: &str) -> Result<(), ClientError> {
+    /// The inner error is a refusal, after which the producer is still usable.
+    async fn send_all(
+        &mut self,
+        producer: &mut Producer,
+        topic: &str,
+    ) -> Result<ApiResult<()>, ClientError> {
         if self.written.is_empty() {
             self.assign_partitions(&mut producer.partitioner, topic)?;
+            let partitions: Vec<i32> = self.pending.keys().copied().collect();
+            let wait = producer.sender.throttle_time(&partitions).await;
+            if wait > THROTTLE_WAIT_MAX {
+                return Ok(Err(ApiError::throttled(wait)));
+            }
         }
         while !self.pending.is_empty() {
             self.send_round(&mut producer.sender).await?;
         }
-        Ok(())
+        Ok(Ok(()))
     }
 
     /// The records without a key all go to one partition, so that they keep their order.

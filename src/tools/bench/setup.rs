@@ -149,7 +149,7 @@ impl TopicArgs {
 
         let until = Instant::now() + client.timeout();
         loop {
-            let response = client.call_controller(&request).await?;
+            let response = client.call_within_quota(&request).await?;
             let Some(result) = response
                 .topics
                 .iter()

@@ -1,8 +1,10 @@
 //! `POST /v1/topics/{topic}/records`, checked with a Kafka client where the bytes matter.
 
 use ottla_protocol::compression::Compression;
+use ottla_state::access::Quota;
 
 use super::kit::{Broker, framed};
+use crate::security::requests::set_quota;
 
 const NDJSON: &str = "application/x-ndjson";
 const RECORDS: &str = "application/vnd.ottla.records+json";
@@ -275,4 +277,31 @@ fn batches_fit_the_topics_limit_and_a_partial_failure_reports_what_is_durable() 
     broker
         .gateway
         .run(r#"POST /v1/topics/t/records 1 -> {"batches": [{"offset": 61}]}"#);
+}
+
+#[test]
+fn a_caller_over_its_quota_is_told_when_to_retry_and_nothing_is_written() {
+    let broker = Broker::start();
+    let mut kafka = broker.topic("t", 1, &[]);
+    set_quota(
+        &mut kafka,
+        ("client-id", "ottla"),
+        Quota::ProducedBytes,
+        Some(1000.0),
+    );
+    let post = |bytes| {
+        broker
+            .gateway
+            .send("POST /v1/topics/t/records?format=raw", vec![0; bytes])
+    };
+    assert_eq!(post(200_000).status, 200);
+
+    let refused = post(1);
+    let seconds: u32 = refused.header("retry-after").unwrap().parse().unwrap();
+    assert!(
+        refused.status == 429 && (100..=200).contains(&seconds),
+        "{}",
+        refused.body
+    );
+    assert_eq!(kafka.produce("t", 0, 1, 1), 1);
 }

@@ -14,6 +14,7 @@ use socket2::{Domain, Socket, Type};
 use crate::security::kit::{admin, until, user};
 use crate::security::requests::{FETCH, OK, add_user, enforce, fetch, is_served, set_quota};
 use crate::security::site::{SASL, Site};
+use crate::support::cli::output_text;
 use crate::support::client::{Client, batch, produce, topic};
 use crate::support::server::Server;
 use crate::support::share;
@@ -111,6 +112,45 @@ fn a_producer_cannot_bypass_its_quota_by_reconnecting() {
         "its other requests are answered"
     );
     assert_eq!(tenants.connect("bob").produce("shared", 0, 1, 1), 1);
+}
+
+#[test]
+fn a_throttled_request_whose_sender_has_left_is_executed_only_without_acks() {
+    let tenants = Tenants::with(Quota::ProducedBytes, 1000.0);
+    for (acks, next_offset) in [(-1, 1), (0, 4)] {
+        let mut ann = tenants.connect("ann");
+        ann.produce("shared", 0, 1, 3000);
+        ann.send(12, &produce("shared", 0, acks, batch(1000, 1, 1)));
+        assert!(ann.connection.half_close().read_to_close().is_empty());
+        assert_eq!(
+            tenants.connect("bob").produce("shared", 0, 1, 1),
+            next_offset
+        );
+    }
+}
+
+#[test]
+fn commands_wait_for_a_quota_longer_than_their_timeout() {
+    let broker = Server::start();
+    let mut admin = broker.connect();
+    admin.create_topic("shared", 1);
+    for (quota, rate) in [(Quota::ProducedBytes, 10_000.0), (Quota::Mutations, 1.0)] {
+        assert_eq!(
+            set_quota(&mut admin, ("client-id", "ottla"), quota, Some(rate)),
+            OK
+        );
+    }
+    // The second command's connection is throttled before it has had any response.
+    for bytes in [50_000, 1] {
+        let arguments = ["produce", "shared", "--timeout", "2"];
+        output_text(broker.address(), &arguments, &vec![b'x'; bytes]);
+    }
+    assert_eq!(admin.produce("shared", 0, 1, 1), 2);
+
+    for (name, partitions) in [("large", "14"), ("next", "1")] {
+        let arguments = ["topic", "create", name, "--partitions", partitions];
+        output_text(broker.address(), &arguments, b"");
+    }
 }
 
 #[test]

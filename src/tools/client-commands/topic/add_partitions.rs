@@ -55,7 +55,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         timeout_ms: i32::try_from(client.timeout().as_millis()).unwrap_or(i32::MAX),
         validate_only: args.dry_run,
     };
-    let response = client.call_controller(&request).await?;
+    let response = client.call_within_quota(&request).await?;
     let outcomes: Vec<_> = response
         .results
         .iter()

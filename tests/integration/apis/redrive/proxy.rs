@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use ottla_protocol::api::ApiKey;
+use ottla_protocol::batch::HEADER_BYTES;
 
 struct Trap {
     api: ApiKey,
@@ -62,7 +63,10 @@ impl Proxy {
     fn relay(&self, mut client: TcpStream, mut broker: TcpStream) -> io::Result<()> {
         loop {
             let frame = read_frame(&mut client)?;
-            if let Some(trap) = self.take_trap(i16::from_be_bytes([frame[4], frame[5]])) {
+            let api_key = i16::from_be_bytes([frame[4], frame[5]]);
+            // A Produce request without records only asks for the throttle time.
+            let is_empty = api_key == ApiKey::Produce.key() && frame.len() < HEADER_BYTES;
+            if !is_empty && let Some(trap) = self.take_trap(api_key) {
                 let held = HeldRequest {
                     client,
                     broker,

@@ -255,5 +255,5 @@ async fn create(
         timeout_ms: i32::try_from(target.timeout().as_millis()).unwrap_or(i32::MAX),
         validate_only,
     };
-    Ok(target.call_controller(&request).await?.topics)
+    Ok(target.call_within_quota(&request).await?.topics)
 }

@@ -231,7 +231,7 @@ impl Target {
             validate_only,
         };
         let mut all = EffectiveConfigs::new();
-        for topic in client.call_controller(&request).await?.topics {
+        for topic in client.call_within_quota(&request).await?.topics {
             let what = format!("creating topic {}", self.name);
             ClientError::check(&what, topic.error_code, topic.error_message.as_deref())?;
             let configs = topic.configs.iter().flatten();
