@@ -6,6 +6,7 @@
 //! and in order, and no client may have received a stale response. `OTTLA_SIM_SEEDS` sets the
 //! seeds.
 
+mod bad_day;
 mod bugs;
 pub mod clients;
 mod compaction;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::convert::Infallible;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -49,6 +49,15 @@ impl Clock for SimClock {
         Timestamp(
             1_700_000_000_000 + i64::try_from(elapsed.as_millis()).expect("a short simulation"),
         )
+    }
+}
+
+/// A machine's clock, which can be set wrong.
+struct MachineClock(Arc<dyn Clock>, Arc<AtomicI64>);
+
+impl Clock for MachineClock {
+    fn now(&self) -> Timestamp {
+        Timestamp(self.0.now().0 + self.1.load(Ordering::Relaxed))
     }
 }
 
@@ -260,6 +269,7 @@ struct State {
     at_restart: Option<DiskCopy>,
     /// The disk's latency settings, which survive a disk replacement.
     device: Device,
+    clock_offset_ms: Arc<AtomicI64>,
     bug: Option<Bug>,
     flaws: Flaws,
     tuning: Tuning,
@@ -367,6 +377,7 @@ impl SimBroker {
             old_disk: None,
             at_restart: None,
             device,
+            clock_offset_ms: Arc::default(),
             bug: None,
             flaws: Flaws::NONE,
             tuning: tuning::drawn(seed),
@@ -531,10 +542,33 @@ impl SimBroker {
 
     /// Takes a snapshot of another broker's disk while it runs, for [`DiskCopy::Restore`].
     pub fn copy_disk_of(&self, other: &Self) {
-        let (from, mut state) = (other.disk(), self.lock());
+        let copy = self.snapshot_of(other);
+        self.lock().old_disk = Some(copy);
+    }
+
+    /// Returns a disk for this broker with the present contents of `other`'s, which may be running.
+    pub fn snapshot_of(&self, other: &Self) -> MemDisk {
+        let (from, state) = (other.disk(), self.lock());
         let to = state.device.empty_disk(state.seed);
         copy_directory(&from, &to, "").expect("both disks work");
-        state.old_disk = Some(to);
+        to
+    }
+
+    /// Reboots the machine with another of its disks, and returns the present one. The host must be down.
+    pub fn mount(&self, disk: MemDisk) -> MemDisk {
+        let mut state = self.lock();
+        state.boots += 1;
+        std::mem::replace(&mut state.disk, disk)
+    }
+
+    /// Sets the machine's clock ahead of the true time.
+    pub fn set_clock(&self, offset_ms: i64) {
+        (self.lock().clock_offset_ms).store(offset_ms, Ordering::Relaxed);
+    }
+
+    /// Returns the errors of [`Self::start_errors`], which the test has expected.
+    pub fn take_start_errors(&self) -> Vec<String> {
+        std::mem::take(&mut self.lock().start_errors)
     }
 
     /// Adds to the changes that are made to the configuration.
@@ -694,7 +728,7 @@ impl SimBroker {
         let env = Env {
             disk,
             network,
-            clock,
+            clock: Arc::new(MachineClock(clock, Arc::clone(&state.clock_offset_ms))),
             seed: state
                 .seed
                 .wrapping_mul(0x9e37_79b9_7f4a_7c15)

@@ -111,6 +111,14 @@ struct Pipe {
 
 type SharedPipe = Arc<Mutex<Pipe>>;
 
+impl State {
+    /// Tries to deliver the held packets again, before those that were sent later.
+    fn release_held(&mut self) {
+        self.held.append(&mut self.in_flight);
+        std::mem::swap(&mut self.held, &mut self.in_flight);
+    }
+}
+
 impl Switch {
     /// Returns one host's view of the network.
     pub fn port(&self, host: Host) -> SwitchPort {
@@ -128,6 +136,13 @@ impl Switch {
     /// Holds back all packets from and to a host.
     pub fn unplug(&self, host: Host) {
         lock(&self.0).unplugged.insert(host);
+    }
+
+    /// Undoes [`Self::unplug`].
+    pub fn plug_in(&self, host: Host) {
+        let mut state = lock(&self.0);
+        state.unplugged.remove(&host);
+        state.release_held();
     }
 
     /// Holds back the connections that other brokers open, or have opened, to a broker.
@@ -159,8 +174,7 @@ impl Switch {
                 lock(pipe).is_stalled = false;
             }
         }
-        state.held.append(&mut state.in_flight);
-        std::mem::swap(&mut state.held, &mut state.in_flight);
+        state.release_held();
     }
 
     /// Returns the traffic between brokers since the last call.

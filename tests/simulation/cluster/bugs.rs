@@ -12,7 +12,7 @@ use super::schedule::{
     FOLLOWER_1, FOLLOWER_2, FORMER_LEADER, Fault, LEADER, LinkFault, OTHER, Step, after_rest,
     between,
 };
-use super::{Plan, compaction, degraded, idle_leases, run};
+use super::{Plan, bad_day, compaction, degraded, idle_leases, run};
 
 /// Each bug must be caught within this many seeds.
 const SEEDS_MAX: u64 = 24;
@@ -478,7 +478,7 @@ fn reading_without_a_lease_is_caught_in_a_large_cluster() {
     stale_read_caught_in_a_large_cluster(Flaw::ReadWithoutLease);
 }
 
-/// Runs seeds of a scenario with degraded brokers until the bug causes one of the violations in `ids`.
+/// Runs seeds of a scripted scenario until the bug causes one of the violations in `ids`.
 fn degraded_flaw_caught(flaw: Flaw, ids: &[&str], scenario: degraded::Scenario) {
     for seed in 0..SEEDS_MAX {
         match scenario(seed, Some(flaw)) {
@@ -527,4 +527,81 @@ fn choosing_voters_without_regard_to_racks_is_caught() {
     own_process!();
     let ids = ["availability-gap"];
     degraded_flaw_caught(Flaw::VotersIgnoreRacks, &ids, degraded::lost_rack);
+}
+
+#[test]
+#[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
+fn replacing_the_only_copy_is_caught() {
+    own_process!();
+    degraded_flaw_caught(
+        Flaw::OnlyCopyReplaced,
+        &["only-copy-replaced"],
+        bad_day::missing_volume,
+    );
+}
+
+#[test]
+#[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
+fn ignoring_a_revert_is_caught() {
+    own_process!();
+    degraded_flaw_caught(
+        Flaw::RevertIgnored,
+        &["reverted-votes"],
+        bad_day::reverted_minority,
+    );
+}
+
+#[test]
+#[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
+fn admitting_a_duplicate_broker_id_is_caught() {
+    own_process!();
+    degraded_flaw_caught(
+        Flaw::DuplicateIdAdmitted,
+        &["duplicate-broker"],
+        bad_day::duplicate_id,
+    );
+}
+
+#[test]
+#[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
+fn keeping_the_records_that_full_followers_refuse_is_caught() {
+    own_process!();
+    degraded_flaw_caught(
+        Flaw::BlockedTailKept,
+        &["deletion-blocked"],
+        bad_day::full_disks,
+    );
+}
+
+#[test]
+#[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
+fn counting_a_full_disk_as_writable_is_caught() {
+    own_process!();
+    degraded_flaw_caught(
+        Flaw::FullDiskCountsAsWritable,
+        &["false-healthy"],
+        bad_day::one_full_disk,
+    );
+}
+
+#[test]
+#[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
+fn expiring_by_one_clock_is_caught() {
+    own_process!();
+    degraded_flaw_caught(
+        Flaw::OwnClockExpires,
+        &["clock-deletes"],
+        bad_day::wrong_clock,
+    );
+}
+
+#[test]
+#[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
+fn requiring_replicas_that_are_still_being_added_is_caught() {
+    own_process!();
+    degraded_flaw_caught(
+        Flaw::TargetReplicasRequired,
+        &["change-judged-final"],
+        bad_day::added_replicas,
+    );
 }

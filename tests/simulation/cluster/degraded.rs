@@ -1,11 +1,11 @@
 //! Scenarios that require progress during a fault: hung disks, bad links and the loss of a rack.
 //! Every seed uses production tuning and the newest cluster version.
 
-mod faults;
+pub mod faults;
 mod leaders;
 mod scripts;
-mod setup;
-mod workload;
+pub mod setup;
+pub mod workload;
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::sim_broker::DiskFault;
 pub type Scenario = fn(u64, Option<Flaw>) -> Result<(), String>;
 
 /// Returns a plan with one of the given cluster sizes.
-fn plan(seed: u64, flaw: Option<Flaw>, sizes: &[usize]) -> FleetPlan {
+pub fn plan(seed: u64, flaw: Option<Flaw>, sizes: &[usize]) -> FleetPlan {
     let mut turn = seed ^ 0x512e;
     FleetPlan {
         seed,
@@ -34,12 +34,12 @@ fn plan(seed: u64, flaw: Option<Flaw>, sizes: &[usize]) -> FleetPlan {
 }
 
 /// Selects by remainder, so that a few consecutive seeds cover all choices.
-fn in_turn<T: Copy>(seed: u64, choices: &[T]) -> T {
+pub fn in_turn<T: Copy>(seed: u64, choices: &[T]) -> T {
     choices[usize::try_from(seed % choices.len() as u64).expect("small")]
 }
 
-/// Runs a script, and then the final checks with all brokers up.
-fn run(
+/// Runs a script, and then the final checks with all brokers of the cluster up.
+pub fn run(
     plan: FleetPlan,
     script: impl AsyncFnOnce(Fleet) -> Result<(), String> + Send + 'static,
 ) -> Result<(), String> {
@@ -50,7 +50,7 @@ fn run(
             let now = deterministic_thread::elapsed();
             return Err(format!("{why} at {now:?}, with {brokers} brokers"));
         }
-        fleet.run_brokers(brokers).await;
+        fleet.run_brokers(fleet.cluster.size()).await;
         let mut turn = seed;
         fleet.read_all(&mut turn).await;
         Ok(())
@@ -63,7 +63,7 @@ fn run(
     }
 }
 
-fn check(default_seeds: u64, scenario: Scenario) {
+pub fn check(default_seeds: u64, scenario: Scenario) {
     for seed in crate::seeds(default_seeds) {
         if let Err(why) = scenario(seed, None) {
             panic!("seed {seed}: {why}");

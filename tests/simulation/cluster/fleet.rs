@@ -289,6 +289,11 @@ impl Fleet {
         context
     }
 
+    /// Leaves a topic out of the final checks, because it may lose records.
+    pub fn forget(&self, topic: &str) {
+        self.topics.borrow_mut().retain(|it| it.topic != topic);
+    }
+
     /// Waits until the replicas of every group are those that the controller assigned, and equal.
     pub async fn converge(&self) {
         wait_for("the replicas have converged", || {
@@ -342,6 +347,16 @@ impl Load {
         pause: Duration,
         turn: &mut u64,
     ) -> Self {
+        Self::with_values(topic, partitions, (pause, 40), turn)
+    }
+
+    /// Like [`Self::start`], with values of `value_bytes`.
+    pub fn with_values(
+        topic: &ClientContext,
+        partitions: impl IntoIterator<Item = i32>,
+        (pause, value_bytes): (Duration, usize),
+        turn: &mut u64,
+    ) -> Self {
         let context = ClientContext {
             cluster: topic.cluster.with_own_end(),
             ..topic.clone()
@@ -354,7 +369,7 @@ impl Load {
                 stage: context.clone(),
                 name: format!("p{seed:x}"),
                 partition: *partition,
-                value_bytes: 40,
+                value_bytes,
                 rest: pause,
                 is_uneven: false,
                 asks_anew: false,

@@ -66,8 +66,18 @@ pub struct Setup {
 
 impl Setup {
     /// Starts all brokers. `configs` are those of the data topic.
-    pub async fn new(fleet: Fleet, mut turn: u64, configs: Configs) -> Result<Self, String> {
+    pub async fn new(fleet: Fleet, turn: u64, configs: Configs) -> Result<Self, String> {
         let count = fleet.cluster.brokers.len();
+        Self::with_brokers(fleet, count, turn, configs).await
+    }
+
+    /// Starts the first `count` brokers.
+    pub async fn with_brokers(
+        fleet: Fleet,
+        count: usize,
+        mut turn: u64,
+        configs: Configs,
+    ) -> Result<Self, String> {
         for broker in fleet.cluster.brokers.iter() {
             // Only faults may move a leadership.
             broker.adjust(|config| config.cluster.balance = false);
