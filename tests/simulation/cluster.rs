@@ -31,6 +31,7 @@ pub mod schedule;
 mod script;
 pub mod sim_cluster;
 mod stalled_reassignment;
+mod stranded_producer;
 mod tests;
 mod trims;
 mod upgrade;
