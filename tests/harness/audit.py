@@ -61,21 +61,27 @@ def by_transfer(legs: list[Leg]) -> defaultdict[str, list[Leg]]:
     return found
 
 
+def judge_outcome(outcome: Outcome, is_acked: bool, is_visible: bool, is_hidden: bool) -> list[str]:
+    """The invariants that a transaction violates, given whether any of its records is visible, and any is hidden."""
+    violated = {
+        "torn-txn": is_visible and is_hidden,
+        "lost-txn": outcome is Outcome.COMMITTED and is_hidden and not is_visible,
+        "aborted-read": outcome is Outcome.ABORTED and is_visible,
+        "zombie-producer-not-fenced": outcome is Outcome.FENCED and (is_visible or is_acked),
+    }
+    return [name for name, found in violated.items() if found]
+
+
 def judge_at_rest(transfers: list[Transfer], legs: list[Leg]) -> Iterator[str]:
     """What is wrong with all that a reader gets when no transaction is open any more."""
     read = by_transfer(legs)
     for transfer in transfers:
         own = read.pop(transfer.name, [])
         got, sent = {(leg.account, leg.amount) for leg in own}, set(transfer.amounts.items())
-        faults = {
-            "phantom": not got <= sent,
-            "duplicate": len(got) < len(own),
-            "torn-transaction": got and got < sent,
-            "lost-commit": transfer.outcome is Outcome.COMMITTED and not got,
-            "aborted-read": transfer.outcome is Outcome.ABORTED and got,
-            "zombie": transfer.outcome is Outcome.FENCED and (got or transfer.acked_at < math.inf),
-        }
-        yield from (f"{name}: {transfer} is read as {own}" for name, found in faults.items() if found)
+        faults = {"phantom": not got <= sent, "duplicate": len(got) < len(own)}
+        names = [name for name, found in faults.items() if found]
+        names += judge_outcome(transfer.outcome, transfer.acked_at < math.inf, bool(got), got < sent)
+        yield from (f"{name}: {transfer} is read as {own}" for name in names)
     yield from (f"phantom: no mover sent {own}" for own in read.values())
     if change := sum(leg.amount for leg in legs):
         yield f"sum-changed: by {change}"
