@@ -13,6 +13,13 @@
     close
     read TOPIC PARTITION OFFSET ISOLATION LAST
                                      OFFSET:VALUE of each record before the value LAST, in fetches of 200 kB.
+
+The Java and confluent-kafka programs also return the offsets of `send`, and have these calls:
+
+    resume TOPIC PARTITIONS GROUP    Assigns all partitions to the consumer, and seeks to the group's committed offsets,
+                                     which it returns.
+    poll                             PARTITION:OFFSET:VALUE of the records that are available, which count as taken.
+    offsets                          Adds the offsets of what was taken to the transaction.
 """
 
 from __future__ import annotations

@@ -6,6 +6,7 @@ import logging
 import os
 import sys
 import threading
+from functools import partial
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
@@ -53,14 +54,42 @@ class Actor:
     def begin(self) -> None:
         self.producer.begin_transaction()
 
-    def send(self, topic: str, *records: str) -> None:
-        outcomes: list[KafkaError | None] = []
-        for record in records:
+    def send(self, topic: str, *records: str) -> list[int]:
+        errors: list[KafkaError | None] = [None] * len(records)
+        offsets = [-1] * len(records)
+
+        def delivered(at: int, error: KafkaError | None, message: Message) -> None:
+            errors[at], offsets[at] = error, message.offset()
+
+        for at, record in enumerate(records):
             partition, value = record.split(":")
-            self.producer.produce(topic, value, None, int(partition), lambda error, _: outcomes.append(error))
+            self.producer.produce(topic, value, None, int(partition), partial(delivered, at))
         self.producer.flush()
-        if any(outcomes):
-            raise KafkaException(*filter(None, outcomes))
+        if any(errors):
+            raise KafkaException(*filter(None, errors))
+        return offsets
+
+    def resume(self, topic: str, partitions: str, group: str) -> list[int]:
+        if self.consumer is None:
+            options = {"group.id": group, "auto.offset.reset": "error", "fetch.wait.max.ms": 50}
+            self.consumer = Consumer(self.consuming | options)
+        committed = self.consumer.committed([TopicPartition(topic, at) for at in range(int(partitions))])
+        if errors := [it.error for it in committed if it.error]:
+            raise KafkaException(*errors)
+        offsets = [max(it.offset, 0) for it in committed]
+        self.consumer.assign([TopicPartition(topic, at, offset) for at, offset in enumerate(offsets)])
+        self.taken = {}
+        return offsets
+
+    def poll(self) -> list[str]:
+        messages = self.consumer.consume(500, 0.02)
+        if errors := [it.error() for it in messages if it.error()]:
+            raise KafkaException(*errors)
+        self.note_taken(messages)
+        return [f"{it.partition()}:{it.offset()}:{it.value().decode()}" for it in messages]
+
+    def note_taken(self, messages: list[Message]) -> None:
+        self.taken |= {it.partition(): TopicPartition(it.topic(), it.partition(), it.offset() + 1) for it in messages}
 
     def take(self, count: str) -> list[str]:
         if self.aborted:
@@ -68,13 +97,20 @@ class Actor:
                 self.consumer.seek(place)
             self.taken, self.aborted = {}, False
         messages = [next_record(self.consumer) for _ in range(int(count))]
-        self.taken |= {it.partition(): TopicPartition(it.topic(), it.partition(), it.offset() + 1) for it in messages}
+        self.note_taken(messages)
         return [message.value().decode() for message in messages]
 
-    def commit(self) -> None:
+    def send_offsets(self) -> None:
         if self.taken:
             group = self.consumer.consumer_group_metadata()
             self.producer.send_offsets_to_transaction(list(self.taken.values()), group)
+
+    def offsets(self) -> None:
+        self.send_offsets()
+        self.taken = {}
+
+    def commit(self) -> None:
+        self.send_offsets()
         self.producer.commit_transaction()
         self.taken = {}
 

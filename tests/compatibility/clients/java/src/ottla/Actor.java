@@ -7,12 +7,16 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
+import java.util.stream.IntStream;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
@@ -51,8 +55,14 @@ final class Actor {
             switch (call) {
                 case "init" -> init(words);
                 case "begin" -> producer.beginTransaction();
-                case "send" -> send(words.get(0), words.subList(1, words.size()));
+                case "send" -> said = send(words.get(0), words.subList(1, words.size()));
                 case "take" -> said = take(Integer.parseInt(words.get(0)));
+                case "resume" -> said = resume(words.get(0), Integer.parseInt(words.get(1)), words.get(2));
+                case "poll" -> said = poll();
+                case "offsets" -> {
+                    sendOffsets();
+                    taken.clear();
+                }
                 case "commit" -> commit();
                 case "abort" -> abort();
                 case "close" -> close();
@@ -92,16 +102,50 @@ final class Actor {
         consumer.subscribe(List.of(topic));
     }
 
-    private void send(String topic, List<String> records) throws Exception {
-        List<Future<?>> sent = new ArrayList<>();
+    private List<String> send(String topic, List<String> records) throws Exception {
+        List<Future<RecordMetadata>> sent = new ArrayList<>();
         for (String record : records) {
             String[] parts = record.split(":");
             sent.add(producer.send(new ProducerRecord<>(topic, Integer.valueOf(parts[0]), null, parts[1])));
         }
         producer.flush();
-        for (Future<?> acknowledged : sent) {
-            acknowledged.get();
+        List<String> offsets = new ArrayList<>();
+        for (var acknowledged : sent) {
+            offsets.add(Long.toString(acknowledged.get().offset()));
         }
+        return offsets;
+    }
+
+    private List<String> resume(String topic, int partitions, String group) {
+        var places = IntStream.range(0, partitions).mapToObj(at -> new TopicPartition(topic, at)).toList();
+        if (consumer == null) {
+            var config = config(Map.of("group.id", group, "enable.auto.commit", false, "auto.offset.reset", "none",
+                    "isolation.level", "read_committed", "fetch.max.wait.ms", 50));
+            consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
+            consumer.assign(places);
+        }
+        var committed = consumer.committed(Set.copyOf(places));
+        List<String> offsets = new ArrayList<>();
+        for (var place : places) {
+            long offset = committed.get(place) == null ? 0 : committed.get(place).offset();
+            consumer.seek(place, offset);
+            offsets.add(Long.toString(offset));
+        }
+        taken.clear();
+        return offsets;
+    }
+
+    private List<String> poll() {
+        List<String> got = new ArrayList<>();
+        for (var record : consumer.poll(Duration.ofMillis(20))) {
+            got.add(record.partition() + ":" + record.offset() + ":" + record.value());
+            noteTaken(record);
+        }
+        return got;
+    }
+
+    private void noteTaken(ConsumerRecord<?, ?> record) {
+        taken.put(new TopicPartition(record.topic(), record.partition()), new OffsetAndMetadata(record.offset() + 1));
     }
 
     private List<String> take(int count) {
@@ -114,17 +158,20 @@ final class Actor {
         while (values.size() < count) {
             for (var record : consumer.poll(POLL)) {
                 values.add(record.value());
-                var place = new TopicPartition(record.topic(), record.partition());
-                taken.put(place, new OffsetAndMetadata(record.offset() + 1));
+                noteTaken(record);
             }
         }
         return values;
     }
 
-    private void commit() {
+    private void sendOffsets() {
         if (!taken.isEmpty()) {
             producer.sendOffsetsToTransaction(taken, consumer.groupMetadata());
         }
+    }
+
+    private void commit() {
+        sendOffsets();
         producer.commitTransaction();
         taken.clear();
     }
