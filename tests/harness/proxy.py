@@ -24,8 +24,11 @@ Link = tuple[int, int]
 
 def inode_of(port: int, to: int) -> str:
     """The socket of the connection from one port of this machine to another, as the kernel numbers it."""
-    found = re.search(rf":{port:04X} \w+:{to:04X}(?: +\S+){{6}} +(\d+)", Path("/proc/net/tcp").read_text())
-    return found[1] if found else ""
+    # Java connects to IPv4 addresses from IPv6 sockets, which are listed in tcp6.
+    for table in sorted(Path("/proc/net").glob("tcp*")):
+        if found := re.search(rf":{port:04X} \w+:{to:04X}(?: +\S+){{6}} +(\d+)", table.read_text()):
+            return found[1]
+    return ""
 
 
 def holds(pid: int, inode: str) -> bool:
