@@ -9,6 +9,7 @@ from pathlib import Path
 
 from .brokers import Ottla
 from .login import Login
+from .proxy import Links
 from .routes import Routes, View
 
 FIRST_PORT = 20000
@@ -43,6 +44,13 @@ class Cluster:
         for broker in self.brokers.values():
             registry, gateway = (f"127.0.0.1:{broker.port + above}" for above in (200, 300))
             broker.configure(registry_listen=registry, gateway_listen=gateway)
+
+    def proxy_links(self) -> Links:
+        """Routes the traffic between brokers through a proxy, 200 above the Kafka ports, from the next start on."""
+        seeds = ",".join(f"127.0.0.1:{self.port + 200 + number}" for number in self.ids)
+        for number, broker in self.brokers.items():
+            broker.configure(cluster_advertise=f"127.0.0.1:{self.port + 200 + number}", cluster_seeds=seeds)
+        return Links({number: (self.port + 200 + number, self.port + 100 + number) for number in self.ids})
 
     def seeds(self) -> str:
         return ",".join(f"127.0.0.1:{self.port + 100 + number}" for number in (1, 2, 3))
@@ -106,6 +114,15 @@ class Cluster:
         """Kill what runs; data and logs stay."""
         for broker in self.brokers.values():
             broker.remove()
+
+
+def panics(home: Path) -> list[str]:
+    """Panics that brokers have logged, and clients may not have noticed."""
+    found = []
+    for log in sorted(home.rglob("log-*")):
+        lines = log.read_text(errors="replace").splitlines()
+        found += [f"{log.name}: {' '.join(lines[at : at + 2])}" for at, line in enumerate(lines) if "panicked at" in line]
+    return found
 
 
 def differences(told: dict[int, dict[int, int]], partitions: int) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from harness.cluster import Cluster
-from harness.proxy import Link, Links
+from harness.proxy import Link
 
 from .records import Rounds, Settings
 
@@ -16,10 +16,7 @@ class Cut(Rounds):
     """A leader is cut off from its peers, both ways or one way, or from one of them; clients reach all brokers."""
 
     def __init__(self, cluster: Cluster, settings: Settings) -> None:
-        self.links = Links({number: (cluster.port + 200 + number, cluster.port + 100 + number) for number in cluster.ids})
-        for number, broker in cluster.brokers.items():
-            seeds = ",".join(f"127.0.0.1:{cluster.port + 200 + other}" for other in cluster.ids)
-            broker.configure(cluster_advertise=f"127.0.0.1:{cluster.port + 200 + number}", cluster_seeds=seeds)
+        self.links = cluster.proxy_links()
         super().__init__(cluster, settings)
 
     def strike(self, victim: int) -> str:
