@@ -24,7 +24,6 @@ TIMEOUT = 5.0
 """The transactions' timeout: some faults of brokers outlast it."""
 PAUSE = 0.1
 """The longest pause between two transfers. Half of them have none, and meet the markers of the last one."""
-BETWEEN_MISHAPS = 25
 FILLER = "x" * 2000
 """Makes segments roll in a long run, so that readers need the aborted index of older ones."""
 INIT_SECONDS = 60.0
@@ -41,6 +40,8 @@ def clients() -> dict[str, list[str]]:
 class Mover:
     """Drives one producer after the other, and notes what they are told."""
 
+    between_mishaps = 25
+
     def __init__(self, name: str, program: list[str], bootstrap: str, draw: random.Random) -> None:
         self.name, self.program, self.bootstrap, self.draw = name, program, bootstrap, draw
         self.transactional_id = name
@@ -56,7 +57,7 @@ class Mover:
         try:
             self.replace()
             for mishap in itertools.cycle(self.draw.sample(kinds, len(kinds))):
-                for _ in range(1 if stopping.is_set() else BETWEEN_MISHAPS):
+                for _ in range(1 if stopping.is_set() else self.between_mishaps):
                     self.move()
                     time.sleep(max(0.0, self.draw.uniform(-PAUSE, PAUSE)))
                 if stopping.is_set() and len(self.mishaps) == len(kinds):
@@ -81,12 +82,15 @@ class Mover:
             return False
         return True
 
+    def address(self) -> str:
+        """The programs take one address. If that broker is away, the next try may draw another."""
+        return self.draw.choice(self.bootstrap.split(","))
+
     def start_producer(self) -> None:
         """Start a process that takes the transactional id over."""
         deadline = time.monotonic() + INIT_SECONDS
         while time.monotonic() < deadline:
-            # The programs take one address. If that broker is away, the next try may draw another.
-            self.actor = Actor(Actors(self.program, self.draw.choice(self.bootstrap.split(","))))
+            self.actor = Actor(Actors(self.program, self.address()))
             if self.accepts("init", self.transactional_id, int(TIMEOUT * 1000)):
                 return
             self.remove()
