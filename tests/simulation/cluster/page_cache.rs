@@ -11,6 +11,7 @@ use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, 
 use ottla_protocol::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs,
 };
+use ottla_state::metadata::ClusterVersion;
 use tokio::time::sleep;
 
 use super::clients::{ClientContext, pause};
@@ -316,6 +317,18 @@ fn an_fsync_replica_keeps_committed_records_that_the_majority_lost() {
     for more in [2, 2 * LOST] {
         let steps = majority_loss(true, true);
         play(1, Tuning::default(), &steps, async move |stage, _| {
+            let (third, _) = diverge(&stage, more).await;
+            stage.cluster.open_gate();
+            sleep(Duration::from_secs(20)).await;
+            let is_out = stage.cluster.brokers[third].running().is_none();
+            assert!(is_out, "the broker has joined a forked history");
+            assert_eq!(records_set_aside(&stage, third), 0);
+        });
+
+        // Without evidence of the fork, the broker starts and only the replica stays offline.
+        let mut tuning = Tuning::default();
+        tuning.bootstrap_version = ClusterVersion::LINKS;
+        play(1, tuning, &steps, async move |stage, _| {
             let (third, old) = diverge(&stage, more).await;
             stage.cluster.open_gate();
             sleep(Duration::from_secs(20)).await;

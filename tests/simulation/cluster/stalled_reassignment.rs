@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::OttlaDeclareBrokerLostRequest;
+use ottla_protocol::messages::{OttlaAcceptLossRequest, OttlaDeclareBrokerLostRequest};
 use tokio::time::{Instant, sleep};
 
 use super::clients::{ClientContext, pause};
@@ -70,6 +70,26 @@ async fn kill(stage: &ClientContext, broker: usize) {
     until("the broker is down", || broker.running().is_none()).await;
 }
 
+/// From cluster version 17, a partition waits for a directory that may have had its only voter.
+async fn give_up_directory(stage: &ClientContext, broker: usize, turn: &mut u64) {
+    let broker = &stage.cluster.brokers[broker];
+    until("the broker is back", || broker.running().is_some()).await;
+    let (request, done) = (
+        OttlaAcceptLossRequest {
+            broker_ids: None,
+            validate_only: false,
+        },
+        [ErrorCode::NONE, ErrorCode::UNSUPPORTED_VERSION],
+    );
+    loop {
+        let response = stage.any_broker(turn).await.call(0, &request).await;
+        if response.is_ok_and(|it| done.contains(&it.error_code)) {
+            return;
+        }
+        pause().await;
+    }
+}
+
 /// Any 24 consecutive seeds cover every combination of move, remedy and timing.
 async fn lose_disk(stage: &ClientContext, seed: u64, mut turn: u64) {
     let (from, to) = MOVES[usize::try_from(seed % 4).expect("small")];
@@ -117,6 +137,9 @@ async fn lose_disk(stage: &ClientContext, seed: u64, mut turn: u64) {
     }
     stage.cluster.brokers[victim].wipe();
     stage.cluster.open_gate();
+    if to.len() == 1 {
+        give_up_directory(stage, victim, &mut turn).await;
+    }
 }
 
 /// Loses the only source of a move. Any 15 consecutive seeds cover every target and remedy.
@@ -164,6 +187,7 @@ async fn lose_source(stage: &ClientContext, seed: u64, mut turn: u64) {
         .await;
         stage.reassign(0, None, &mut turn).await;
     }
+    give_up_directory(stage, 0, &mut turn).await;
 }
 
 /// Kills random brokers during a random move. They restart with their data.
