@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::BrokerId;
 use ottla_controller::handle::ChangeError;
 use ottla_log::witness::DirectoryVersion;
-use ottla_rpc::calls;
 use ottla_rpc::{Introduction, JoinOutcome};
 use ottla_state::metadata::brokers::BOOTSTRAP_INCARNATION;
 use ottla_state::metadata::{BROKERS_MAX, ClusterMetadata, ClusterVersion, ControllerError};
@@ -58,7 +56,7 @@ impl Membership {
             return JoinOutcome::Unavailable(in_use);
         }
 
-        match self.commit_join(me, join, replaces).await {
+        match self.commit_join(join, replaces).await {
             Ok(None) => JoinOutcome::Unavailable(in_use),
             Ok(Some(has_replaced)) => {
                 let (broker, address) = (from.broker.0, &from.address);
@@ -82,21 +80,10 @@ impl Membership {
 
     /// Returns what the other brokers have last seen of the directory that is about to be replaced. They
     /// forget it with the first heartbeat from its successor.
-    async fn seen_by_peers(
-        &self,
-        me: &Introduction,
-        join: &JoinRequest<'_>,
-    ) -> Vec<DirectoryVersion> {
-        let (broker, own) = (
-            join.from.broker,
-            join.directories.report(Some(&self.controller)),
-        );
-        let peers = self.node.peers().addresses();
-        let hellos = (peers.iter().filter(|(id, _)| *id != broker)).map(|(_, address)| {
-            calls::compare_directories(&self.network, address, (me, Some(&own)), self.node.timing())
-        });
-        let reports = join_all(hellos).await.into_iter().flatten();
-        let seen = reports.filter_map(|(_, it)| it).flat_map(|it| it.seen);
+    async fn seen_by_peers(&self, join: &JoinRequest<'_>) -> Vec<DirectoryVersion> {
+        let (broker, local) = (join.from.broker, (&*self.node, &*self.controller));
+        let reports = join.directories.ask_peers(local, |it| it != broker).await;
+        let seen = reports.into_values().flat_map(|it| it.seen);
         seen.filter(|(of, _)| *of == broker)
             .map(|(_, it)| it)
             .collect()
@@ -120,7 +107,6 @@ impl Membership {
     /// to although `may_replace` is not set.
     async fn commit_join(
         &self,
-        me: &Introduction,
         join: &JoinRequest<'_>,
         may_replace: bool,
     ) -> Result<Option<bool>, ChangeError<ControllerError>> {
@@ -139,7 +125,7 @@ impl Membership {
                 .controller
                 .read(ClusterMetadata::keeps_missing_replicas)
         {
-            seen = Box::pin(self.seen_by_peers(me, join)).await;
+            seen = Box::pin(self.seen_by_peers(join)).await;
         }
         let is_flawed = self.node.flaws().has(Flaw::OnlyCopyReplaced);
         let decide = |controller: &ClusterMetadata| {

@@ -64,6 +64,8 @@ impl Startup<'_> {
             let (membership, partitions) = (&parts.membership, &parts.partitions);
             remote_offsets::serve(&partitions.node, &partitions.replicas);
             membership.refresh_peers();
+            let caller = || (Arc::clone(&membership.network), port.handler.me());
+            partitions.directories.caller.get_or_init(caller);
             port.serve_all(membership, &partitions.transactions, &partitions.queues);
             let machine = (&*partitions.directories, &*env.clock);
             match membership.register(&port, self.listeners, machine).await {

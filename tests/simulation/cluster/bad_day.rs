@@ -82,6 +82,24 @@ fn a_reverted_broker_is_rebuilt_and_helps_no_stale_replica_to_lead() {
 }
 
 #[test]
+fn partitions_resume_when_a_revert_is_undone() {
+    own_process!(seeded);
+    check(2, |seed, flaw| {
+        play((seed, flaw), &[3], directories::undo_revert)
+    });
+}
+
+#[test]
+fn a_broker_that_is_reverted_to_the_only_controller_voter_does_not_lead() {
+    own_process!(seeded);
+    check(1, |seed, flaw| {
+        run(plan(seed, flaw, &[3]), async move |fleet| {
+            Box::pin(directories::revert_founder(fleet, seed)).await
+        })
+    });
+}
+
+#[test]
 fn a_reverted_majority_waits_until_the_loss_is_accepted() {
     own_process!(seeded);
     check(2, |seed, flaw| {

@@ -19,7 +19,7 @@ use ottla_rpc::directory_report::{ControllerLog, DirectoryReport, Phase, Returni
 use ottla_rpc::{JoinOutcome, Peer, calls};
 use ottla_state::metadata::Endpoints;
 
-use super::exchange::{Directories, fork_message, most_current};
+use super::exchange::{Directories, NO_INCARNATION, fork_message, most_current};
 use super::floor::controller_floor;
 use crate::env::Env;
 use crate::error::BrokerError;
@@ -75,7 +75,7 @@ impl<'a> DirectoryCheck<'a> {
                     Err(why) => why,
                 }
             } else if self.directories.witness.is_reverted() {
-                match self.recover_controller(&reports).await? {
+                match self.recover_controller(home, &reports).await? {
                     Ok(()) => return Ok(Vec::new()),
                     Err(why) => why,
                 }
@@ -169,20 +169,30 @@ impl<'a> DirectoryCheck<'a> {
             return Ok(Err(format!("{address} is behind the controller")));
         }
 
-        let disk = Arc::clone(&self.env.disk);
-        let stored = move || crate::identity::set_controller_incarnation(&disk, controller);
-        on_disk(&self.env.disk, Lane::Flush, stored).await??;
-        home.identity.controller_incarnation = controller.0;
-        self.directories.state.lock().controller_incarnation = controller;
+        self.set_controller_incarnation(home, controller).await?;
         // A new incarnation has forgotten nothing.
         (self.directories.witness).set_controller_floor(LogId::default());
         tracing::warn!("this data directory had been replaced by another, and is registered again");
         Ok(Ok(peers))
     }
 
+    async fn set_controller_incarnation(
+        &self,
+        home: &mut DataDir,
+        incarnation: Incarnation,
+    ) -> Result<(), BrokerError> {
+        let disk = Arc::clone(&self.env.disk);
+        let stored = move || crate::identity::set_controller_incarnation(&disk, incarnation);
+        on_disk(&self.env.disk, Lane::Flush, stored).await??;
+        home.identity.controller_incarnation = incarnation.0;
+        self.directories.state.lock().controller_incarnation = incarnation;
+        Ok(())
+    }
+
     /// Lets the controller replica of a reverted directory vote, if `reports` are enough for that.
     async fn recover_controller(
         &mut self,
+        home: &mut DataDir,
         reports: &Reports,
     ) -> Result<Result<(), String>, BrokerError> {
         let directories = self.directories;
@@ -204,12 +214,22 @@ impl<'a> DirectoryCheck<'a> {
             broker: directories.me,
             incarnation: own.controller_incarnation,
         };
+        let own_log = own.controller.clone().unwrap_or_default();
         reports.insert(me.broker, own);
         let (term, floor) = match controller_floor(&reports, &self.known.keys().copied().collect())
         {
             Ok(found) => found,
             Err(why) => return Ok(Err(why)),
         };
+        // A sole voter asks for no votes, so the floor would not keep it from leading.
+        let is_alone = own_log.voters.iter().flatten().all(|it| *it == me);
+        if is_alone && own_log.last < Some(floor) && me.incarnation != NO_INCARNATION {
+            self.set_controller_incarnation(home, NO_INCARNATION)
+                .await?;
+            return Ok(Err(
+                "the controller replica of this reverted directory must be replaced".to_owned(),
+            ));
+        }
         let raised = raise_stored_term(&directories.journal, PartitionId::CONTROLLER, me, term);
         raised.await.map_err(journal_error)?;
         directories.witness.set_controller_floor(floor);

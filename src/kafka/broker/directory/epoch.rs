@@ -68,6 +68,7 @@ impl Directories {
         }
         self.witness.change(Witness::begin_epoch);
         controller.request_reconcile(PartitionId::CONTROLLER);
+        self.epoch_begun.notify_one();
         self.witness.store().await.is_ok() && !self.witness.is_reverted()
     }
 }

@@ -1,21 +1,29 @@
 //! The reports about data directories that brokers exchange in Hello.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 
+use futures::future::join_all;
 use ottla_base::flaws::Flaws;
 use ottla_base::ids::{BrokerId, Incarnation, PartitionId};
 use ottla_base::sync::Mutex;
 use ottla_controller::ControllerHandle;
 use ottla_log::journal::Journal;
 use ottla_log::witness::{DirectoryVersion, Verdict};
+use ottla_net::Network;
+use ottla_raft::Node;
 use ottla_raft::log_store::stored_term;
 use ottla_raft::node::directory_witness::DirectoryWitness;
 use ottla_rpc::directory_report::{ControllerLog, DirectoryReport, Phase};
+use ottla_rpc::{Introduction, calls};
 use ottla_state::metadata::brokers::BOOTSTRAP_INCARNATION;
 use ottla_state::metadata::{Arrival, ClusterMetadata, DirectoryId};
+use tokio::sync::Notify;
 
 use crate::identity::Identity;
+
+/// No controller replica has this incarnation, so the broker registers again.
+pub(super) const NO_INCARNATION: Incarnation = Incarnation(0);
 
 /// What this broker knows about its own directory and those of its peers.
 pub(crate) struct Directories {
@@ -23,6 +31,10 @@ pub(crate) struct Directories {
     pub(crate) witness: Arc<DirectoryWitness>,
     pub(super) journal: Arc<Journal>,
     pub(super) state: Mutex<State>,
+    /// How to reach the peers. Set before the broker serves them.
+    pub(crate) caller: OnceLock<(Arc<dyn Network>, Introduction)>,
+    /// Notified when a new epoch has made the local replicas missing.
+    pub(crate) epoch_begun: Notify,
 }
 
 pub(super) struct State {
@@ -44,6 +56,8 @@ impl Directories {
                 closed_log: None,
                 forked: BTreeSet::new(),
             }),
+            caller: OnceLock::new(),
+            epoch_begun: Notify::new(),
         })
     }
 
@@ -76,6 +90,26 @@ impl Directories {
             duplicate: None,
             replaced_by_epoch: None,
         })
+    }
+
+    /// Returns the reports of the selected peers that respond.
+    pub(crate) async fn ask_peers(
+        &self,
+        (node, controller): (&Node, &ControllerHandle),
+        is_selected: impl Fn(BrokerId) -> bool,
+    ) -> BTreeMap<BrokerId, DirectoryReport> {
+        let Some((network, me)) = self.caller.get() else {
+            return BTreeMap::new();
+        };
+        let (own, mut peers) = (self.report(Some(controller)), node.peers().addresses());
+        peers.retain(|(id, _)| is_selected(*id));
+        let hellos = peers.iter().map(|(_, address)| {
+            calls::compare_directories(network, address, (me, Some(&own)), node.timing())
+        });
+        let hellos = join_all(hellos).await.into_iter().flatten();
+        let ours = hellos.filter(|(hello, _)| hello.me.cluster_id == me.cluster_id);
+        ours.filter_map(|(hello, report)| Some((hello.me.broker, report?)))
+            .collect()
     }
 
     /// Compares a peer's report with what this broker knows.
@@ -159,6 +193,19 @@ pub(crate) fn is_replaced(
         && !metadata.is_lost(broker)
         && (registered.directory != directory
             || incarnation.unwrap_or(BOOTSTRAP_INCARNATION) != controller_incarnation)
+}
+
+/// Returns whether a broker runs on the directory and the epoch that the metadata has for it.
+pub(crate) fn is_registered(
+    metadata: &ClusterMetadata,
+    broker: BrokerId,
+    report: &DirectoryReport,
+) -> bool {
+    let version = report.lineage.version;
+    report.phase == Phase::Running
+        && !report.is_reverted
+        && version.epoch == metadata.directory_epoch(broker)
+        && (metadata.broker(broker)).is_some_and(|it| it.directory.0 == version.directory)
 }
 
 /// Returns the reports whose controller log is the longest. A broker that is behind may still know

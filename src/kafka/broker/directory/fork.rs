@@ -14,11 +14,9 @@ use ottla_log::journal::{Journal, JournalCallback};
 use ottla_log::set_aside;
 use ottla_log::witness::Witness;
 
+use super::exchange::NO_INCARNATION;
 use crate::unsafe_recover::{RecoverError, read_controller, refuse, usable_identity};
 use crate::{identity, wal};
-
-/// No controller replica has this incarnation, so the broker registers again.
-const NO_INCARNATION: Incarnation = Incarnation(0);
 
 /// What giving up a directory's history does.
 #[derive(Clone, Copy, Debug)]

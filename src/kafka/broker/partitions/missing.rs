@@ -1,18 +1,20 @@
 //! Replaces this broker's missing replicas, as far as that loses nothing or their topics allow the
 //! loss (decision 44). The others wait for their directory or for an operator.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use ottla_base::ids::PartitionId;
+use ottla_base::ids::{BrokerId, PartitionId};
 use ottla_raft::transport::lending;
+use ottla_rpc::directory_report::DirectoryReport;
 use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::names::is_internal;
 
 use super::state::Partitions;
+use crate::directory::exchange::is_registered;
 
 /// How often waiting replicas are checked, because their peers may have come online.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -20,7 +22,7 @@ const MAX_CONCURRENT_CHECKS: usize = 16;
 
 /// Checks the missing replicas until the future is dropped.
 pub(crate) async fn run(partitions: Arc<Partitions>) {
-    let (mut decided, mut logged) = (partitions.controller.decided(), 0);
+    let mut logged = 0;
     loop {
         let waiting = partitions.replace_missing_replicas().await;
         if waiting > 0 && waiting != logged {
@@ -33,8 +35,8 @@ pub(crate) async fn run(partitions: Arc<Partitions>) {
         logged = waiting;
         if waiting > 0 {
             tokio::time::sleep(POLL_INTERVAL).await;
-        } else if decided.changed().await.is_err() {
-            return;
+        } else {
+            partitions.directories.epoch_begun.notified().await;
         }
     }
 }
@@ -46,16 +48,20 @@ impl Partitions {
         if self.controller.read(|it| it.missing_count(me)) == 0 {
             return 0;
         }
-        let (online, served) = (
-            self.node.reported_alive(),
+        let (reports, served) = (
+            Box::pin(self.reports_of_sources()).await,
             self.served_reassignments().await,
         );
         let decide = |metadata: &ClusterMetadata| {
+            // A broker that is only reachable may be about to find that it was reverted.
+            let is_online = |broker| {
+                (reports.get(&broker)).is_some_and(|it| is_registered(metadata, broker, it))
+            };
             let missing = || metadata.missing_on(me).map(|(id, _)| id);
             let is_safe = |id: &PartitionId| {
                 // A lease outlives the loss of a majority, which only an operator can replace.
                 (served.contains(id) && metadata.lacks_only_one_replica(*id))
-                    || metadata.others_have_all(*id, |it| online.contains(&it))
+                    || metadata.others_have_all(*id, is_online)
             };
             let records = metadata.decide_rebuild(me, missing().filter(is_safe));
             if !records.is_empty() {
@@ -80,6 +86,21 @@ impl Partitions {
             }
         }
         self.controller.read(|it| it.missing_count(me))
+    }
+
+    /// Asks the brokers from which a missing replica could be rebuilt about their directories.
+    async fn reports_of_sources(&self) -> BTreeMap<BrokerId, DirectoryReport> {
+        let alive = self.node.reported_alive();
+        let sources: BTreeSet<BrokerId> = self.controller.read(|metadata| {
+            let missing = metadata.missing_on(self.node.me()).map(|(id, _)| id);
+            let ready =
+                missing.filter(|id| metadata.others_have_all(*id, |it| alive.contains(&it)));
+            let replicas = ready.flat_map(|id| metadata.group_replicas(id));
+            replicas.map(|it| it.broker).collect()
+        });
+        let is_source = |it| sources.contains(&it) && alive.contains(&it);
+        let local = (&*self.node, &*self.controller);
+        self.directories.ask_peers(local, is_source).await
     }
 
     /// Returns the partitions with a missing local replica that are being reassigned, and have a

@@ -145,7 +145,8 @@ impl DirectoryWitness {
     /// replica only catches up again.
     pub(crate) fn note_lost_entry(&self) {
         let is_enabled = self.state.lock().is_enabled;
-        if is_enabled {
+        // If another copy is known to have run, that copy may have acknowledged the entry.
+        if is_enabled && !self.is_reverted() {
             self.add_evidence(Witness::note_lost_entry);
         }
     }

@@ -9,7 +9,7 @@ use super::operator::{broker_id, write};
 use crate::cluster::clients::ClientContext;
 use crate::cluster::degraded::in_turn;
 use crate::cluster::degraded::setup::{EVENTUALLY, Setup, report};
-use crate::cluster::fleet::{Load, until};
+use crate::cluster::fleet::{Fleet, Load, until};
 use crate::cluster::sim_cluster::host;
 use crate::draw;
 
@@ -141,6 +141,50 @@ pub async fn revert_one(mut setup: Setup, seed: u64) -> Result<(), String> {
 
     fleet.start_brokers(3).await;
     load.progress().await;
+    load.finish().await;
+    setup.await_status(None).await
+}
+
+/// Reverts the victim, which has a single replica, and then puts its newer directory back.
+pub async fn undo_revert(mut setup: Setup) -> Result<(), String> {
+    let (fleet, victim) = (setup.fleet.clone(), setup.victim);
+    let machine = setup.machine(victim);
+    let single = setup.create_topic("single", &[[victim]], &[]).await?;
+    let snapshot = machine.snapshot_of(&machine);
+    let load = Load::start(&setup.data, 0..2, LOAD_PAUSE, &mut setup.turn);
+    write(&single, EVENTUALLY).await?;
+    sleep(SNAPSHOT_AGE_MIN).await;
+
+    setup.take_down(victim).await;
+    let newer = machine.mount(snapshot);
+    fleet.start_brokers(3).await;
+    check_waits(&mut setup, &single, "only-copy-replaced").await?;
+
+    setup.take_down(victim).await;
+    machine.mount(newer);
+    fleet.start_brokers(3).await;
+    write(&single, EVENTUALLY).await?;
+    load.finish().await;
+    setup.await_status(None).await
+}
+
+/// Reverts the first broker to when it was the controller's only voter.
+pub async fn revert_founder(fleet: Fleet, seed: u64) -> Result<(), String> {
+    let machine = fleet.cluster.brokers[0].clone();
+    (0..3).for_each(|broker| fleet.start(broker));
+    until("the cluster is founded", || machine.running().is_some()).await;
+    let snapshot = machine.snapshot_of(&machine);
+    let mut setup = Box::pin(Setup::new(fleet.clone(), seed, &[])).await?;
+    let load = Load::start(&setup.data, 0..2, LOAD_PAUSE, &mut setup.turn);
+    sleep(SNAPSHOT_AGE_MIN).await;
+
+    setup.take_down(0).await;
+    machine.mount(snapshot);
+    fleet.start_brokers(3).await;
+    let running = machine.running().expect("it has started");
+    if running.controller.topic_id(setup.data.topic).is_none() {
+        return Err("reverted-votes: the broker leads with its old metadata".to_owned());
+    }
     load.finish().await;
     setup.await_status(None).await
 }
