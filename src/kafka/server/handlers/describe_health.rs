@@ -121,6 +121,13 @@ fn add_own_problems(context: &Context, response: &mut OttlaDescribeHealthRespons
         problem(format!(
             "the clock of broker {me} is {seconds} s {direction} the other brokers' clocks"
         ));
+    } else if let Some(step) = clock.step_back_ms() {
+        let warning = format!(
+            "the clock of broker {me} has jumped back by {} s; if the time is wrong, correct it, because \
+             what the broker stamps meanwhile expires early",
+            step / 1000
+        );
+        response.warnings.push(warning.into());
     } else if let Some(lag) = clock.expiry_lag_ms() {
         let warning = format!(
             "the clock of broker {me} has jumped ahead, so data expires {} s late for a day; if the \

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use ottla_base::flaws::Flaw;
-use ottla_base::ids::{BrokerId, Offset, PartitionId, PartitionIndex, TopicId};
+use ottla_base::ids::{BrokerId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::frame::decode_request;
@@ -21,11 +21,12 @@ use ottla_state::access::{Operation, Quota};
 use ottla_state::links::MirrorPhase;
 use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::names::is_internal;
+use ottla_state::topic_config::TopicConfig;
 use tokio::sync::OnceCell;
 use tokio::time::{Duration, Instant};
 
 use super::batch_sampler::BatchSampler;
-use super::produce_check::{ValidatedBatch, check, failed, unpacked_max};
+use super::produce_check::{BatchRejection, ValidatedBatch, check, failed, unpacked_max};
 use super::produce_schema;
 use super::produce_transaction::{TransactionVerification, not_admitted};
 use crate::brokers::BrokerEndpoint;
@@ -338,13 +339,7 @@ async fn submit(
         .map(|records| records.into_bytes())
         .unwrap_or_default();
     let config = replica.config();
-    let checked = check(
-        &config,
-        call.version(),
-        bytes,
-        call.context.clock.now(),
-        state.samples,
-    );
+    let checked = check_at_either_time(call, &config, bytes, state.samples);
     if !checked
         .as_ref()
         .is_ok_and(|checked| checked.unpacked_bytes < YIELD_FROM)
@@ -441,6 +436,31 @@ fn assigned_brokers(call: &Call, id: PartitionId) -> Vec<BrokerId> {
     call.context.controller.read(|controller| {
         let replicas = controller.replicas(id).unwrap_or_default();
         replicas.iter().map(|replica| replica.broker).collect()
+    })
+}
+
+/// Validates a batch. After the clock has stepped back, the time before the step may be the right one.
+fn check_at_either_time(
+    call: &Call,
+    config: &TopicConfig,
+    bytes: Bytes,
+    samples: &BatchSampler,
+) -> Result<ValidatedBatch, BatchRejection> {
+    let now = call.context.clock.now().0;
+    let check_at = |time| {
+        check(
+            config,
+            call.version(),
+            bytes.clone(),
+            Timestamp(time),
+            samples,
+        )
+    };
+    check_at(now).or_else(|refused| {
+        match call.context.node.clock().and_then(|it| it.step_back_ms()) {
+            Some(step) => check_at(now.saturating_add(step)),
+            None => Err(refused),
+        }
     })
 }
 

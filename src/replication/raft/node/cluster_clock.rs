@@ -29,6 +29,8 @@ struct Reading {
     offset: i64,
     /// The offset before a step that has not lasted long enough, and when it was last seen.
     steady: (i64, i64),
+    /// The lowest offset of the last day, and when it was last seen. Data may have been stamped with it.
+    earliest: (i64, i64),
 }
 
 impl Reading {
@@ -37,6 +39,7 @@ impl Reading {
             at,
             offset,
             steady: (offset, at),
+            earliest: (offset, at),
         }
     }
 
@@ -46,12 +49,16 @@ impl Reading {
         if !disagree(offset, steady) || at - seen_at >= STEP_HOLD_MS {
             self.steady = (offset, at);
         }
+        let (earliest, seen_at) = self.earliest;
+        if offset < earliest || !disagree(offset, earliest) || at - seen_at >= STEP_HOLD_MS {
+            self.earliest = (offset, at);
+        }
         self.at = at;
         disagree(std::mem::replace(&mut self.offset, offset), offset)
     }
 
     fn expiry_offset(&self) -> i64 {
-        self.offset.min(self.steady.0)
+        self.offset.min(self.earliest.0)
     }
 }
 
@@ -85,7 +92,12 @@ impl Readings {
         if !self.peers.is_empty() {
             self.majority = Some(self.lower_median(Reading::expiry_offset));
         }
-        (self.peers.len() > 1).then(|| self.lower_median(|it| it.offset))
+        if self.peers.len() > 1 {
+            return Some(self.lower_median(|it| it.offset));
+        }
+        // Between two clocks, what this one showed before its step decides.
+        let peer = self.peers.values().next()?.offset;
+        (!disagree(peer, self.own.steady.0)).then_some(peer)
     }
 }
 
@@ -165,6 +177,13 @@ impl ClusterClock {
             median => median,
         };
         disagree(own, others).then(|| own.saturating_sub(others))
+    }
+
+    /// Returns by how many milliseconds the time of day has stepped back within the last day, if it has.
+    pub fn step_back_ms(&self) -> Option<i64> {
+        let steady = self.readings.lock().own.steady.0;
+        let (before, now) = (steady.saturating_add(self.monotonic()), self.now().0);
+        (before > now && disagree(before, now)).then(|| before.saturating_sub(now))
     }
 
     /// Returns whether data may expire by the time of day.
@@ -285,5 +304,28 @@ mod tests {
         tokio::time::advance(Duration::from_secs(3_600)).await;
         clock.tick(false);
         assert_eq!(clock.expiry_time(), own.now());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn what_was_stamped_after_a_step_back_does_not_expire_with_the_correction() {
+        let (clock, own) = clocks(0, &[]);
+        for (ahead, step_back) in [(-8 * DAY, Some(8 * DAY)), (0, None)] {
+            own.1.store(ahead, Ordering::Relaxed);
+            clock.tick(false);
+            assert_eq!(clock.expiry_time().0, START - 8 * DAY);
+            assert_eq!(clock.step_back_ms(), step_back);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn of_two_clocks_the_one_that_has_stepped_is_outvoted() {
+        let (clock, own) = clocks(0, &[0]);
+        own.1.store(-8 * DAY, Ordering::Relaxed);
+        clock.tick(true);
+        assert_eq!((clock.now().0, clock.skew_ms()), (START, Some(-8 * DAY)));
+
+        let (clock, _) = clocks(0, &[0]);
+        clock.observe(BrokerId(2), Timestamp(START - 8 * DAY));
+        assert_eq!(clock.now().0, START);
     }
 }
