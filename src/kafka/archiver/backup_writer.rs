@@ -200,7 +200,12 @@ impl BackupWriter {
 
         let now = environment.clock.expiry_time().0;
         let left = |it: &StoredRevision| it.time.map_or(keep, |at| time_left(at, keep, now));
-        let kept = own.split_off(own.iter().rposition(|it| left(it).is_zero()).unwrap_or(0));
+        // A backup that a wrong clock makes look old must not take its predecessors with it.
+        let today = environment.clock.now().0;
+        let is_recent =
+            |it: &StoredRevision| it.time.is_some_and(|at| at <= today) && !left(it).is_zero();
+        let old = &own[..own.iter().position(is_recent).unwrap_or(own.len())];
+        let kept = own.split_off(old.iter().rposition(|it| left(it).is_zero()).unwrap_or(0));
         assert!(
             kept.last().is_some_and(|it| it.revision == newest),
             "last-copy-deleted: the newest backup must stay"
@@ -212,7 +217,8 @@ impl BackupWriter {
                 .record([HistoryChange::BackupsDeleted(kept[0].revision)])
                 .await?;
         }
-        Ok((names, kept[1..].iter().map(left).min()))
+        let due = kept.iter().map(left).filter(|it| !it.is_zero()).min();
+        Ok((names, due.filter(|_| kept.len() > 1)))
     }
 
     /// Writes the last backup again if it is damaged. Returns the objects of the backups that this
