@@ -521,6 +521,12 @@ pub fn space_for_batches(space: Space) -> u64 {
     space.free_bytes.saturating_sub(kept_free(space))
 }
 
+/// Returns how much of a disk's free space compaction may use. It frees space, so it gets half of the
+/// reserve.
+pub(crate) fn space_for_compaction(space: Space) -> u64 {
+    space.free_bytes.saturating_sub(kept_free(space) / 2)
+}
+
 /// Returns whether a disk counts as full: so little space is left for record batches that large
 /// ones are rejected and the others soon will be. `margin` multiplies the default threshold.
 pub fn is_disk_full(space: Space, margin: u64) -> bool {

@@ -13,7 +13,7 @@ use ottla_protocol::batch::{BatchHeader, stamp_crc};
 
 use super::error::CleanError;
 use super::manifest::CleanedFile;
-use crate::append::space_for_batches;
+use crate::append::space_for_compaction;
 use crate::disk::{DiskFile, Open};
 use crate::entry::{LostEntry, SegmentPoint, term_of};
 use crate::error::LogError;
@@ -184,7 +184,7 @@ impl SegmentWriter {
 
     fn write(&mut self) -> Result<(), CleanError> {
         let bytes = self.buffer.len() as u64;
-        if space_for_batches(self.log.disk.space()?) < bytes {
+        if space_for_compaction(self.log.disk.space()?) < bytes {
             return Err(CleanError::Room(2 * self.size_bytes()));
         }
         while_open(&self.log, || {
@@ -242,13 +242,13 @@ impl SegmentWriter {
 }
 
 impl Log {
-    /// Checks that the disk has space for `bytes` of cleaned segments in addition to the broker's
-    /// reserve. This call blocks.
+    /// Checks that the disk has space for `bytes` of cleaned segments in addition to half of
+    /// the broker's reserve. This call blocks.
     ///
     /// # Errors
     /// Returns [`CleanError::Room`] if there is not enough space, or any I/O error from the disk.
     pub fn check_compaction_space(&self, bytes: u64) -> Result<(), CleanError> {
-        if space_for_batches(self.disk.space()?) < bytes {
+        if space_for_compaction(self.disk.space()?) < bytes {
             Err(CleanError::Room(bytes))
         } else {
             Ok(())
