@@ -214,7 +214,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
-  - name: "OttlaDiskFull: fires if only the reserve is left, or if writes are rejected"
+  - name: "OttlaDiskFull: fires if the disk counts as full, or if writes are rejected"
     interval: 30s
     input_series:
       - {series: 'ottla_disk_free_bytes{job="ottla", instance="a"}', values: 16000000x9}
@@ -222,6 +222,7 @@ tests:
       - {series: 'ottla_disk_size_bytes{job="ottla", instance="a"}', values: 1000000000x60}
       - {series: 'ottla_disk_size_bytes{job="ottla", instance="b"}', values: 1000000000x60}
       - {series: 'ottla_log_storage_full_total{job="ottla", instance="c"}', values: 0+1x18}
+      - {series: 'ottla_disk_full{job="ottla", instance="d"}', values: 1x9}
     promql_expr_test:
       - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaDiskFull", alertstate="firing"})
         eval_time: 1m
@@ -231,6 +232,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
           - {labels: '{job="ottla", instance="c"}', value: 1}
+          - {labels: '{job="ottla", instance="d"}', value: 1}
 
   - name: "OttlaDiskSlow: fires if 2% of fsyncs are slow, but not 0.5%"
     interval: 1m

@@ -160,10 +160,11 @@ groups:
           action: Set `retention.bytes` or a shorter `retention.ms` on large topics, enlarge the disk, or add a broker.
 
       - alert: OttlaDiskFull
-        # Only the broker's reserve is left, or writes are rejected: a large batch can fail with more space free.
+        # A large batch can fail before the disk counts as full. Brokers of 0.3.0 lack the last metric.
         expr: |
           ottla_disk_free_bytes <= clamp_max(ottla_disk_size_bytes / 32, 16 * 1024 * 1024)
           or rate(ottla_log_storage_full_total[1m]) > 0
+          or ottla_disk_full == 1
         for: 2m
         labels: {severity: critical}
         annotations:

@@ -12,6 +12,8 @@ pub struct HealthMetrics {
     pub pending_io_age: Gauge<f64, AtomicU64>,
     /// 1 if this broker's disk has stalled.
     pub disk_stalled: Gauge,
+    /// 1 if this broker's disk counts as full.
+    pub disk_full: Gauge,
     /// 1 if this broker is degraded.
     pub degraded: Gauge,
     /// The number of reachable brokers to which the link is poor.
@@ -42,6 +44,11 @@ impl HealthMetrics {
                 "disk_stalled",
                 "1 if the disk of this broker has stalled",
                 &metrics.disk_stalled,
+            ),
+            (
+                "disk_full",
+                "1 if the disk of this broker counts as full",
+                &metrics.disk_full,
             ),
             (
                 "broker_degraded",

@@ -78,6 +78,7 @@ impl Health for IsolatedHealth {
             let health = node.health(node.me());
             gauges.pending_io_age.set(node.disk_delay().as_secs_f64());
             gauges.disk_stalled.set(health.is_disk_stalled.into());
+            gauges.disk_full.set(health.is_disk_full.into());
             gauges.degraded.set(health.is_degraded().into());
         })
     }
