@@ -98,7 +98,9 @@ impl Issuer {
                 let is_current = remote.refresh(RETRY_AFTER).await;
                 match check() {
                     // The issuer may have added the key since the last fetch.
-                    Err(TokenError::UnknownKey) if !is_current => Err(TokenError::NoKeys),
+                    Err(TokenError::UnknownKey | TokenError::WrongSignature) if !is_current => {
+                        Err(TokenError::NoKeys)
+                    }
                     checked => checked,
                 }
             }
