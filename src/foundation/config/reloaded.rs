@@ -88,7 +88,7 @@ impl<T> Reloaded<T> {
                 };
                 tracing::info!(key = self.key, "reloaded changed files");
             }
-            Err(why) if before != failure => {
+            Err(why) if before.is_none_or(|it| !is_same_reason(&it, &why)) => {
                 tracing::warn!(
                     key = self.key,
                     why,
@@ -129,6 +129,12 @@ pub fn checked_secret<T>(
             make(&std::env::var(&name).map_err(|_| Secret::NOT_SET.to_owned())?)
         }),
     }
+}
+
+/// A reason may include an age, which changes with every reload.
+fn is_same_reason(one: &str, other: &str) -> bool {
+    let words = |text: &str| text.replace(|it: char| it.is_ascii_digit(), "");
+    words(one) == words(other)
 }
 
 fn read_all(paths: &[PathBuf]) -> Result<Vec<Vec<u8>>, String> {
