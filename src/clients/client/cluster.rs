@@ -148,6 +148,18 @@ impl Client {
         self.connections.clear();
     }
 
+    /// Waits for about `limit` at most until no quota delays a fetch, and returns whether that is so.
+    /// A group member must send its heartbeats meanwhile.
+    #[doc(hidden)]
+    pub async fn await_quotas(&mut self, limit: Duration) -> bool {
+        for connection in self.connections.values_mut() {
+            if !connection.await_quota(limit).await {
+                return false;
+            }
+        }
+        true
+    }
+
     /// Returns the broker addresses by broker id.
     #[must_use]
     pub fn brokers(&self) -> &BTreeMap<i32, String> {

@@ -343,8 +343,13 @@ impl Connection {
         if api == ApiKey::Produce && !self.knows_produce_throttle {
             self.produce_throttle().await?;
         }
-        self.throttle.wait(&self.broker).await;
+        self.throttle.wait(&self.broker, api).await;
         self.reauthenticate_if_due().await
+    }
+
+    /// Waits for at most `limit` until no quota delays a fetch, and returns whether that is so.
+    pub(crate) async fn await_quota(&mut self, limit: Duration) -> bool {
+        self.throttle.wait_within(&self.broker, limit).await
     }
 
     /// Returns how long a quota delays the next Produce request.
@@ -354,7 +359,7 @@ impl Connection {
     pub(crate) fn produce_throttle(&mut self) -> BoxFuture<'_, Result<Duration, ClientError>> {
         Box::pin(async move {
             if !self.knows_produce_throttle && self.announces_throttle() && self.due.is_empty() {
-                self.throttle.wait(&self.broker).await;
+                self.throttle.wait(&self.broker, ApiKey::Produce).await;
                 self.reauthenticate_if_due().await?;
                 let empty = ProduceRequest {
                     acks: -1,
@@ -650,7 +655,7 @@ impl Connection {
                 got,
             });
         }
-        self.throttle.note(message.throttle_ms());
+        self.throttle.note(M::API, message.throttle_ms());
         Ok(message)
     }
 

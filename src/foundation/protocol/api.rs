@@ -268,6 +268,13 @@ impl ApiKey {
         self.key() >= FIRST_EXTENSION_KEY
     }
 
+    /// Returns whether the API produces or fetches records, and so counts toward a quota on bytes.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn carries_records(self) -> bool {
+        matches!(self, Self::Produce | Self::Fetch | Self::ShareFetch)
+    }
+
     /// Returns whether the broker accepts `version` of this API.
     #[must_use]
     pub fn accepts(self, version: i16) -> bool {

@@ -95,7 +95,7 @@ impl Call {
     /// connection.
     #[must_use]
     pub fn respond<R: Response>(&self, mut response: R) -> Reply {
-        if let Some(time) = self.session.muted_for() {
+        if let Some(time) = self.session.muted_for(|| Some(self.header.api)) {
             response.set_throttle(
                 self.version(),
                 i32::try_from(time.as_micros().div_ceil(1000)).unwrap_or(i32::MAX),
@@ -138,7 +138,7 @@ impl Call {
             security
                 .metrics
                 .throttled
-                .inc_by(self.session.mute(throttle_time).as_secs_f64());
+                .inc_by(self.session.mute(quota, throttle_time).as_secs_f64());
         }
         !throttle_time.is_zero()
     }

@@ -321,7 +321,7 @@ impl FrameReader {
         // Throttle after the first bytes arrive, because a pending fetch may have exhausted a quota
         // in the meantime, and before any memory is reserved.
         let mut was_muted = false;
-        while let Some(time) = session.muted_for() {
+        while let Some(time) = session.muted_for(|| api_of(&self.buffer)) {
             was_muted = true;
             tokio::time::sleep(time).await;
         }
@@ -483,6 +483,12 @@ impl FrameReader {
         let body = frame.split_off(SIZE_BYTES);
         Ok((body.freeze(), memory))
     }
+}
+
+/// Returns the API of the request that starts with `front`, if enough of it has arrived.
+fn api_of(front: &[u8]) -> Option<ApiKey> {
+    let key = front.get(SIZE_BYTES..)?.first_chunk()?;
+    ApiKey::from_key(i16::from_be_bytes(*key))
 }
 
 /// Returns `false` for a Produce request with `acks=0`.

@@ -46,9 +46,9 @@ pub struct Session {
     /// The cached quotas, with the controller state version and the client id that they were looked
     /// up for.
     known: Mutex<Option<(RaftIndex, Text, Quotas)>>,
-    /// The time until which no request is read. `is_muted` lets clients without quotas skip this
-    /// lock.
-    muted_until: Mutex<Option<Instant>>,
+    /// The times until which no request is read (index 0), and none that carries records (index 1).
+    /// `is_muted` lets clients without quotas skip this lock.
+    muted_until: Mutex<[Option<Instant>; 2]>,
     is_muted: AtomicBool,
     /// The connection's processing time that has not been charged to its quota yet. Measured only
     /// if `is_timed` is set.
@@ -214,7 +214,7 @@ impl Session {
                     .security
                     .metrics
                     .throttled
-                    .inc_by(self.mute(throttle_time).as_secs_f64());
+                    .inc_by(self.mute(*quota, throttle_time).as_secs_f64());
             }
         }
     }
@@ -247,27 +247,31 @@ impl Session {
 
     /// Stops reading requests for `time` from now (KIP-219). Returns how much this extends the
     /// current mute period.
-    pub(super) fn mute(&self, time: Duration) -> Duration {
+    ///
+    /// A quota on bytes lets other requests through, so that it ends no group membership or lock.
+    pub(super) fn mute(&self, quota: Quota, time: Duration) -> Duration {
+        let is_for_bytes = matches!(quota, Quota::ProducedBytes | Quota::FetchedBytes);
         let (now, mut until) = (Instant::now(), self.muted_until.lock());
         let longer = time.saturating_sub(
-            until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now)),
+            until[1].map_or(Duration::ZERO, |until| until.saturating_duration_since(now)),
         );
-        *until = (*until).max(Some(now + time));
+        for until in &mut until[usize::from(is_for_bytes)..] {
+            *until = (*until).max(Some(now + time));
+        }
         self.is_muted.store(true, Relaxed);
         longer
     }
 
-    /// Returns the remaining mute time, or `None` if the connection is not muted.
-    pub(super) fn muted_for(&self) -> Option<Duration> {
+    /// Returns the remaining mute time for a request of `api`, or for any if that is not known yet.
+    pub(super) fn muted_for(&self, api: impl FnOnce() -> Option<ApiKey>) -> Option<Duration> {
         if !self.is_muted.load(Relaxed) {
             return None;
         }
-        let until = self.muted_until.lock();
-        let left = until
-            .map(|until| until.saturating_duration_since(Instant::now()))
-            .filter(|left| !left.is_zero());
-        self.is_muted.store(left.is_some(), Relaxed);
-        left
+        let carries_records = api().is_none_or(ApiKey::carries_records);
+        let (now, until) = (Instant::now(), self.muted_until.lock());
+        let left = until.map(|it| Some(it? - now).filter(|left| !left.is_zero()));
+        self.is_muted.store(left[1].is_some(), Relaxed);
+        left[usize::from(carries_records)]
     }
 
     /// Runs one poll of the connection's task, and measures its duration if a request time quota

@@ -86,6 +86,14 @@ fn a_producer_over_its_quota_gets_a_throttle_time_and_its_connection_is_muted() 
 }
 
 #[test]
+fn a_quota_on_bytes_holds_back_no_other_request_on_the_connection() {
+    let tenants = Tenants::with(Quota::ProducedBytes, 100.0);
+    let mut ann = tenants.connect("ann");
+    ann.produce("shared", 0, 1, 200_000);
+    assert_eq!(ann.ask(&MetadataRequest::default()).throttle_time_ms, 0);
+}
+
+#[test]
 fn a_producer_cannot_bypass_its_quota_by_reconnecting() {
     let tenants = Tenants::with(Quota::ProducedBytes, 1000.0);
     tenants.connect("ann").produce("shared", 0, 1, 200_000);

@@ -175,6 +175,14 @@ impl ShareConsumer {
 
     async fn fetch(&mut self, broker: i32, plan: FetchPlan) -> Result<FetchedRecords, ClientError> {
         let mut session = self.take_session(broker).await?;
+        if !session.await_quota(IDLE_WAIT).await {
+            self.sessions.insert(broker, session);
+            return Ok(FetchedRecords {
+                records: Vec::new(),
+                lock_duration: self.lock_duration,
+                errors: Vec::new(),
+            });
+        }
         // A late fetch that cannot be undone would use up deliveries. A broker that is always slow
         // gets more time.
         let patience = match session.has_lock_holders() {

@@ -150,6 +150,14 @@ impl ShareSession {
         self.connection.as_ref().is_some_and(has_lock_holders)
     }
 
+    /// Waits for at most `limit` until no quota delays a fetch, and returns whether that is so.
+    pub(super) async fn await_quota(&mut self, limit: Duration) -> bool {
+        match &mut self.connection {
+            Some(connection) => connection.await_quota(limit).await,
+            None => true,
+        }
+    }
+
     fn connection(&mut self) -> Result<&mut Connection, ClientError> {
         let usable = self.connection.as_mut().filter(|it| it.is_usable());
         usable.ok_or_else(|| session_lost(self.broker))

@@ -210,6 +210,9 @@ impl<'a> Reader<'a> {
             sleep(MAX_WAIT).await;
         }
 
+        if self.member.is_some() && !self.client.await_quotas(MAX_WAIT).await {
+            return Ok(None);
+        }
         let retriable = self.fetch_once().await?;
         self.print(0).await?;
         Ok(retriable)
