@@ -227,9 +227,19 @@ impl Disk for MmapDisk {
     fn space(&self) -> io::Result<Space> {
         let stat = rustix::fs::statvfs(&self.shared.root)?;
         let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
+        /// With fewer free inodes, each counts for only so much space. The disk is then full, and has a
+        /// reserve for the files that deletions need.
+        const INODES_MIN: u64 = 64;
+        const BYTES_PER_LAST_INODE: u64 = 64 << 10;
+        // Some filesystems report no inodes at all.
+        let lacks_inodes = stat.f_files > 0 && stat.f_favail < INODES_MIN;
+        let usable = match lacks_inodes {
+            true => stat.f_favail * BYTES_PER_LAST_INODE,
+            false => u64::MAX,
+        };
         Ok(Space {
             total_bytes: bytes(stat.f_blocks),
-            free_bytes: bytes(stat.f_bavail),
+            free_bytes: bytes(stat.f_bavail).min(usable),
         })
     }
 
