@@ -130,8 +130,8 @@ fn add_own_problems(context: &Context, response: &mut OttlaDescribeHealthRespons
         response.warnings.push(warning.into());
     } else if let Some(lag) = clock.expiry_lag_ms() {
         let warning = format!(
-            "the clock of broker {me} has jumped ahead, so data expires {} s late for a day; if the \
-             time is right, a restart ends that",
+            "a clock has jumped ahead, so data on broker {me} expires {} s late for a day; if the time \
+             is right, a restart ends that",
             lag / 1000
         );
         response.warnings.push(warning.into());
