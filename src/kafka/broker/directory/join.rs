@@ -5,7 +5,7 @@ use ottla_rpc::Introduction;
 use ottla_rpc::directory_report::Returning;
 use ottla_state::metadata::{ClusterMetadata, ControllerError, Endpoints, ErrorKind, Record};
 
-use super::exchange::{Directories, is_replaced};
+use super::exchange::{Directories, NO_INCARNATION, is_replaced};
 
 /// A broker's request to join.
 pub(crate) struct JoinRequest<'a> {
@@ -57,6 +57,9 @@ impl JoinRequest<'_> {
         let count = self
             .directories
             .registered_count(metadata, broker, seen_by_peers);
-        Ok(metadata.decide_directory((broker, directory), self.endpoints, arrival, count))
+        let own = self
+            .returning
+            .map_or(NO_INCARNATION, |it| it.controller_incarnation);
+        Ok(metadata.decide_directory((broker, directory, own), self.endpoints, arrival, count))
     }
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_base::ids::{BrokerId, PartitionId, ReplicaId};
+use ottla_base::ids::{BrokerId, Incarnation, PartitionId, ReplicaId};
 
 use super::brokers::BOOTSTRAP_INCARNATION;
 use super::cluster_version::ClusterVersion;
@@ -71,17 +71,18 @@ impl ClusterMetadata {
     }
 
     /// Returns the records that register `directory` in place of a broker's present one, which was
-    /// last seen with the write count `departed_count`. The controller replica is replaced.
+    /// last seen with the write count `departed_count`. The controller replica is replaced, by one that
+    /// is newer than the directory's own, which a mistaken recovery may have taken from this cluster.
     #[doc(hidden)]
     #[must_use]
     pub fn decide_directory(
         &self,
-        (broker, directory): (BrokerId, DirectoryId),
+        (broker, directory, own): (BrokerId, DirectoryId, Incarnation),
         endpoints: &Endpoints,
         arrival: Arrival,
         departed_count: u64,
     ) -> Vec<Record> {
-        let incarnation = self.next_incarnation.max(BOOTSTRAP_INCARNATION.next());
+        let incarnation = (self.next_incarnation).max(own.max(BOOTSTRAP_INCARNATION).next());
         let replica = ReplicaId {
             broker,
             incarnation,

@@ -59,7 +59,7 @@ fn change(metadata: &mut ClusterMetadata, decide: impl Fn(&ClusterMetadata) -> V
 fn arrive(metadata: &mut ClusterMetadata, directory: DirectoryId, arrival: Arrival) {
     let endpoints = Endpoints::default();
     change(metadata, |it| {
-        it.decide_directory((ONE, directory), &endpoints, arrival, 7)
+        it.decide_directory((ONE, directory, Incarnation(1)), &endpoints, arrival, 7)
     });
 }
 
@@ -108,6 +108,17 @@ fn a_directory_that_returns_resumes_only_the_replicas_that_waited() {
     let rebuilt = metadata.missing_replica(partition(0), ONE);
     assert_eq!(rebuilt.map(|it| it.directory), Some(INTERIM));
     assert_eq!(metadata.group_replicas(partition(2)), single);
+}
+
+#[test]
+fn a_returning_directory_never_gets_the_controller_incarnation_that_it_has() {
+    let mut metadata = cluster();
+    let (own, endpoints) = (metadata.next_incarnation, Endpoints::default());
+    change(&mut metadata, |it| {
+        it.decide_directory((ONE, ORIGINAL, own), &endpoints, returning(7), 7)
+    });
+    let replica = metadata.broker(ONE).and_then(|it| it.controller);
+    assert!(replica.is_some_and(|it| it.incarnation > own));
 }
 
 #[test]
