@@ -149,6 +149,7 @@ impl Broker {
             partitions.tasks.spawn(sink.run(Arc::clone(&context)));
         }
 
+        Box::pin(partitions.finish_discarding_history()).await?;
         partitions.replace_missing_replicas().await;
         partitions.replace_lost_replicas(home, &env.boot_id).await?;
         let (expel, expelled) = watch::channel(None);

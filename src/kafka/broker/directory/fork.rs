@@ -3,18 +3,24 @@
 //!
 //! The two histories can have different entries with the same term and index, so no replicated log of
 //! this broker may be reused. They are set aside. Single replicas have no other history, and are kept.
+//! Only the surviving metadata says which those are, so the command leaves the partitions to the next start.
 
 use std::io;
 use std::sync::Arc;
 
 use ottla_base::flaws::Flaws;
 use ottla_base::ids::{BrokerId, Incarnation, PartitionId, RaftIndex};
-use ottla_log::disk::Disk;
+use ottla_flush::blocking::on_disk;
+use ottla_log::disk::{Disk, Lane};
 use ottla_log::journal::{Journal, JournalCallback};
 use ottla_log::set_aside;
 use ottla_log::witness::Witness;
 
 use super::exchange::NO_INCARNATION;
+use crate::error::BrokerError;
+use crate::identity::IdentityError;
+use crate::identity::file_names::FORKED;
+use crate::partitions::Partitions;
 use crate::unsafe_recover::{RecoverError, read_controller, refuse, usable_identity};
 use crate::{identity, wal};
 
@@ -23,10 +29,8 @@ use crate::{identity, wal};
 pub struct DiscardedHistory {
     /// The broker that owns the directory.
     pub broker: BrokerId,
-    /// The number of replicas that are set aside and rebuilt.
-    pub rebuilt: usize,
-    /// The number of single replicas, which are kept.
-    pub kept: usize,
+    /// The number of replicas in the directory.
+    pub replicas: usize,
 }
 
 /// Plans to give up a directory's history, and does so if `apply` is set. Blocks on disk I/O.
@@ -54,15 +58,9 @@ pub fn discard_history(
         );
     };
 
-    let is_shared = |id: &PartitionId| metadata.iter_holders(*id).any(|it| it != broker);
-    let mut groups = journal.groups();
-    groups.retain(|id| metadata.replicas(*id).is_some());
-    let (shared, single): (Vec<_>, Vec<_>) = groups.into_iter().partition(is_shared);
-    let plan = DiscardedHistory {
-        broker,
-        rebuilt: shared.len(),
-        kept: single.len(),
-    };
+    let groups = journal.groups().into_iter();
+    let replicas = groups.filter(|id| metadata.replicas(*id).is_some()).count();
+    let plan = DiscardedHistory { broker, replicas };
     if !apply {
         return Ok(plan);
     }
@@ -72,12 +70,10 @@ pub fn discard_history(
     let mut witness: Witness = Arc::unwrap_or_clone(witness);
     witness.note_lost_entry();
     durably(|done| journal.put_witness(witness.clone(), done))?;
+    identity::write_bytes(disk, FORKED, &[])?;
     identity::set_controller_incarnation(disk, NO_INCARNATION)?;
     let name = Incarnation(identity.controller_incarnation);
-    for id in shared.into_iter().chain([PartitionId::CONTROLLER]) {
-        set_aside::empty_log(disk.as_ref(), id, name, RaftIndex(0))?;
-        journal.remove_group(id, Box::new(drop));
-    }
+    set_logs_aside(disk.as_ref(), &journal, [PartitionId::CONTROLLER], name)?;
     durably(|done| journal.sync_all(done))?;
 
     drop(journal);
@@ -85,6 +81,57 @@ pub fn discard_history(
     let journal = Journal::open(Arc::clone(disk))?;
     durably(|done| journal.put_witness(witness, done))?;
     Ok(plan)
+}
+
+fn set_logs_aside(
+    disk: &dyn Disk,
+    journal: &Arc<Journal>,
+    ids: impl IntoIterator<Item = PartitionId>,
+    name: Incarnation,
+) -> io::Result<()> {
+    for id in ids {
+        set_aside::empty_log(disk, id, name, RaftIndex(0))?;
+        journal.remove_group(id, Box::new(drop));
+    }
+    Ok(())
+}
+
+impl Partitions {
+    /// Sets the replicas of a discarded history aside, if there is one. No partition may be open.
+    pub(crate) async fn finish_discarding_history(&self) -> Result<(), BrokerError> {
+        let failed = |source| {
+            let doing = "set aside the replicas of a discarded history";
+            BrokerError::from(IdentityError::Io { doing, source })
+        };
+        let disk = Arc::clone(&self.disk);
+        let is_marked = move || {
+            disk.list("")
+                .map(|all| all.iter().any(|it| it.name == FORKED))
+        };
+        if !on_disk(&self.disk, Lane::Read, is_marked)
+            .await?
+            .map_err(failed)?
+        {
+            return Ok(());
+        }
+
+        let mut ids = self.journal.groups();
+        let me = self.controller.group().me();
+        self.controller.read(|metadata| {
+            let is_single = |id| metadata.holders(id) == [me.broker];
+            ids.retain(|id| *id != PartitionId::CONTROLLER && !is_single(*id));
+        });
+        let (disk, journal) = (Arc::clone(&self.disk), Arc::clone(&self.journal));
+        let empty = move || set_logs_aside(disk.as_ref(), &journal, ids, me.incarnation);
+        (on_disk(&self.disk, Lane::Background, empty).await?).map_err(failed)?;
+        let (done, synced) = tokio::sync::oneshot::channel();
+        (self.journal).sync_all(Box::new(move |outcome| drop(done.send(outcome))));
+        (synced.await.map_err(io::Error::other).flatten()).map_err(failed)?;
+
+        let disk = Arc::clone(&self.disk);
+        let unmark = move || disk.remove_file(FORKED).and_then(|()| disk.sync_dir(""));
+        (on_disk(&self.disk, Lane::Background, unmark).await?).map_err(failed)
+    }
 }
 
 fn durably(write: impl FnOnce(JournalCallback)) -> io::Result<()> {

@@ -66,14 +66,13 @@ pub(super) fn run(args: &Args) -> Exit {
     };
     finish(match args.format {
         Format::Json => print_json(&json!({
-            "applied": args.apply, "broker": plan.broker.0, "rebuilt": plan.rebuilt, "kept": plan.kept,
+            "applied": args.apply, "broker": plan.broker.0, "replicas": plan.replicas,
         })),
         _ => print_text(&format!(
-            "Broker {} sets aside {} and copies them from the other brokers. It keeps {} that no other \
-             broker has.\n{}\n",
+            "Broker {} has {}. At its next start, it sets aside those that other brokers have too, and \
+             copies theirs.\n{}\n",
             plan.broker,
-            counted(plan.rebuilt, "replica"),
-            counted(plan.kept, "replica"),
+            counted(plan.replicas, "replica"),
             match args.apply {
                 true =>
                     "Done. Start the broker. If `ottla cluster status` then names partitions that wait, run `ottla cluster accept-loss`.",
