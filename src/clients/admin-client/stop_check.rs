@@ -124,12 +124,13 @@ async fn ask_neighbors(
                 .iter()
                 .map(|peer| (id.min(*peer), id.max(*peer))),
         );
-        if report.brokers_with_stalled_disk.contains(&id) {
+        let is_unwritable = report.unwritable_brokers.contains(&id);
+        if report.brokers_with_stalled_disk.contains(&id)
+            || (is_unwritable && report.brokers_with_poor_links.contains(&id))
+        {
             causes.push(format!("broker {id} is degraded"));
-        } else if report.unwritable_brokers.contains(&id) {
-            causes.push(format!(
-                "broker {id} cannot take writes: see `ottla cluster status`"
-            ));
+        } else if is_unwritable {
+            causes.push(format!("disk full on broker {id}"));
         } else {
             up.insert(id);
         }
