@@ -319,7 +319,7 @@ def during_rebuild(home: Path, port: int) -> None:
 
 
 def one_of_one(home: Path, port: int) -> None:
-    """A lost single replica stays listed, and restarts in an epoch that its consumers have not seen."""
+    """A lost single replica stays listed, and once given up restarts in an epoch that its consumers have not seen."""
     cluster = Cluster(home, port=port)
     try:
         cluster.start()
@@ -336,6 +336,7 @@ def one_of_one(home: Path, port: int) -> None:
         cluster.start(other)
         said(command(cluster, other, "topic", "list"), 0, AFTER)
         cluster.start(before.leader)
+        said(command(cluster, other, "cluster", "accept-loss", "--apply"), 0, AFTER)
         cluster.wait_led(AFTER, 1)
         expect("a higher epoch", cluster.view(AFTER).parts[0].epoch > before.epoch, True)
     finally:
