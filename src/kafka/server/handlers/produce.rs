@@ -457,7 +457,10 @@ fn check_at_either_time(
         )
     };
     check_at(now).or_else(|refused| {
-        match call.context.node.clock().and_then(|it| it.step_back_ms()) {
+        // A second check may not sample the batch, so no other refusal gets one.
+        let is_for_time = refused.code == ErrorCode::INVALID_TIMESTAMP;
+        let clock = call.context.node.clock().filter(|_| is_for_time);
+        match clock.and_then(|it| it.step_back_ms()) {
             Some(step) => check_at(now.saturating_add(step)),
             None => Err(refused),
         }

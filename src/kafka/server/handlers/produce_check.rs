@@ -49,7 +49,7 @@ pub(super) struct ValidatedBatch {
 /// The error for a batch that failed validation.
 #[derive(Debug)]
 pub(super) struct BatchRejection {
-    code: ErrorCode,
+    pub(super) code: ErrorCode,
     message: String,
     /// The index and error message of each invalid record, for `record_errors` (KIP-467).
     records: Vec<(i32, Text)>,
