@@ -475,7 +475,7 @@ pub struct BeatExtension {
     /// By how much the sender's failure timeout exceeds the default.
     #[prost(uint32, tag = "8")]
     pub extra_timeout_ms: u32,
-    /// If set, this is only a probe of the link, and the response is empty.
+    /// If set, this is only a probe of the link or of the sender's lineage.
     #[prost(bytes = "bytes", tag = "9")]
     pub padding: ::prost::bytes::Bytes,
 }

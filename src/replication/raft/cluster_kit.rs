@@ -381,10 +381,14 @@ impl Cluster {
         node.disk = node.disk.crash_process();
     }
 
+    pub(super) fn journal(&self, broker: i32) -> &Arc<Journal> {
+        &self.nodes[&broker].life.as_ref().unwrap().journal
+    }
+
     /// Makes a broker's committed index durable.
     pub(super) async fn sync_journal(&self, broker: i32) {
         let (done, synced) = tokio::sync::oneshot::channel();
-        let journal = &self.nodes[&broker].life.as_ref().unwrap().journal;
+        let journal = self.journal(broker);
         journal.sync(Box::new(move |outcome| drop(done.send(outcome))));
         synced.await.unwrap().unwrap();
     }

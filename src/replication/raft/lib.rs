@@ -57,6 +57,8 @@ mod rest_tests;
 #[cfg(test)]
 mod resync_tests;
 #[cfg(test)]
+mod revert_tests;
+#[cfg(test)]
 mod term_raise_tests;
 
 #[cfg(test)]

@@ -43,6 +43,7 @@ pub mod cleaned;
 pub mod client;
 mod commits;
 pub(crate) mod compare;
+mod directory_check;
 mod disconnects;
 pub(crate) mod elections;
 mod framed;

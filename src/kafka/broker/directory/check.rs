@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use ottla_base::flaws::Flaw;
-use ottla_base::ids::{BrokerId, Incarnation, LogId, PartitionId, ReplicaId};
+use ottla_base::ids::{BrokerId, Incarnation, LogId, PartitionId, ReplicaId, Term};
 use ottla_base::list::abbreviated;
 use ottla_flush::blocking::on_disk;
 use ottla_log::disk::Lane;
@@ -171,7 +171,7 @@ impl<'a> DirectoryCheck<'a> {
 
         self.set_controller_incarnation(home, controller).await?;
         // A new incarnation has forgotten nothing.
-        (self.directories.witness).set_controller_floor(LogId::default());
+        (self.directories.witness).set_controller_floor(Term::default(), LogId::default());
         tracing::warn!("this data directory had been replaced by another, and is registered again");
         Ok(Ok(peers))
     }
@@ -232,7 +232,7 @@ impl<'a> DirectoryCheck<'a> {
         }
         let raised = raise_stored_term(&directories.journal, PartitionId::CONTROLLER, me, term);
         raised.await.map_err(journal_error)?;
-        directories.witness.set_controller_floor(floor);
+        directories.witness.set_controller_floor(term, floor);
         Ok(Ok(()))
     }
 

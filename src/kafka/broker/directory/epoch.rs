@@ -9,10 +9,13 @@ use ottla_base::clock::Clock;
 use ottla_base::ids::PartitionId;
 use ottla_controller::ControllerHandle;
 use ottla_log::witness::Witness;
+use ottla_raft::Node;
 use ottla_state::metadata::ClusterMetadata;
 
 use super::exchange::Directories;
+use super::floor::controller_floor;
 use crate::partitions::Partitions;
+use crate::retry::WaitLogger;
 
 /// How often writes are counted. A snapshot that is younger than this may pass for the original.
 const COUNT_INTERVAL: Duration = Duration::from_millis(250);
@@ -32,6 +35,21 @@ impl Directories {
         self.witness.begin_run(clock.now().0.max(0).unsigned_abs());
         // A full journal only delays the evidence, and a failed one stops the broker.
         drop(self.witness.store().await);
+    }
+
+    /// Lets the open controller replica follow and vote again, once the peers have shown what it may
+    /// have forgotten.
+    async fn learn_controller_floor(
+        &self,
+        node: &Node,
+        controller: &ControllerHandle,
+    ) -> Result<(), String> {
+        let mut reports = self.ask_peers((node, controller), |_| true).await;
+        reports.insert(self.me, self.report(Some(controller)));
+        let brokers = node.peers().addresses().into_iter().map(|(id, _)| id);
+        let (term, last) = controller_floor(&reports, &brokers.collect())?;
+        self.witness.set_controller_floor(term, last);
+        Ok(())
     }
 
     /// Makes this directory's epoch the registered one, after which all replicas that it may have
@@ -67,6 +85,10 @@ impl Directories {
             );
         }
         self.witness.change(Witness::begin_epoch);
+        if self.witness.is_running() {
+            // Runs are only compared within an epoch, so this one needs no time.
+            self.witness.begin_run(0);
+        }
         controller.request_reconcile(PartitionId::CONTROLLER);
         self.epoch_begun.notify_one();
         self.witness.store().await.is_ok() && !self.witness.is_reverted()
@@ -81,7 +103,7 @@ pub(crate) async fn run(partitions: Arc<Partitions>) {
         node,
         ..
     } = &*partitions;
-    let witness = &directories.witness;
+    let (witness, mut waiting) = (&directories.witness, WaitLogger::default());
     for round in (0..PEERS_ROUND).cycle() {
         // A single broker has no one to show a count to.
         let pause = COUNT_INTERVAL * if node.has_peers() { 1 } else { PEERS_ROUND };
@@ -89,6 +111,11 @@ pub(crate) async fn run(partitions: Arc<Partitions>) {
         if witness.is_reverted() {
             // Close the replicas even if the controller is unavailable.
             controller.request_reconcile(PartitionId::CONTROLLER);
+            if witness.is_controller_unsafe()
+                && let Err(why) = directories.learn_controller_floor(node, controller).await
+            {
+                waiting.log_reason(&why);
+            }
             directories.register_epoch(controller).await;
         }
         directories.begin_run(controller, &*partitions.clock).await;

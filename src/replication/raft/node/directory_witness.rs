@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_base::flaws::{Flaw, Flaws};
-use ottla_base::ids::{BrokerId, LogId};
+use ottla_base::ids::{BrokerId, LogId, Term};
 use ottla_base::sync::Mutex;
 use ottla_log::journal::Journal;
 use ottla_log::witness::{DirectoryVersion, Lineage, Verdict, Witness};
@@ -30,8 +30,9 @@ struct State {
     is_running: bool,
     /// Whether a peer's heartbeat has shown, before this run began, that it has gone on from an older copy.
     has_met_fork: bool,
-    /// What a reverted controller replica has learned that it may have acknowledged.
-    controller_floor: Option<LogId>,
+    /// The term in which a reverted controller replica may have voted, and the entry that it may have
+    /// acknowledged.
+    controller_floor: Option<(Term, LogId)>,
 }
 
 impl DirectoryWitness {
@@ -119,9 +120,9 @@ impl DirectoryWitness {
         self.state.lock().has_met_fork
     }
 
-    /// Lets the controller replica of a reverted directory vote for logs that reach `floor`.
-    pub fn set_controller_floor(&self, floor: LogId) {
-        self.state.lock().controller_floor = Some(floor);
+    /// Lets the controller replica of a reverted directory vote after `term`, for logs that reach `last`.
+    pub fn set_controller_floor(&self, term: Term, last: LogId) {
+        self.state.lock().controller_floor = Some((term, last));
     }
 
     /// Returns whether the controller replica has yet to learn what it may have forgotten.
@@ -130,10 +131,23 @@ impl DirectoryWitness {
         state.witness.is_reverted() && state.controller_floor.is_none()
     }
 
-    /// Returns whether the controller replica may support a candidate whose log ends with `last`.
-    pub(crate) fn may_elect_controller(&self, last: Option<LogId>) -> bool {
-        !self.is_controller_unsafe()
-            && last.unwrap_or_default() >= self.state.lock().controller_floor.unwrap_or_default()
+    /// Returns whether the controller replica may support a candidate of `term` whose log ends with
+    /// `last`.
+    pub(crate) fn may_elect_controller(&self, term: Term, last: Option<LogId>) -> bool {
+        self.is_above_floor(|voted, floor| term > voted && last.unwrap_or_default() >= floor)
+    }
+
+    /// Returns whether the controller replica may acknowledge the entries of the leader of `term`.
+    pub(crate) fn may_follow_controller(&self, term: Term) -> bool {
+        self.is_above_floor(|voted, _| term >= voted)
+    }
+
+    fn is_above_floor(&self, is_above: impl FnOnce(Term, LogId) -> bool) -> bool {
+        let state = self.state.lock();
+        match state.controller_floor {
+            Some((term, last)) => is_above(term, last),
+            None => !state.witness.is_reverted(),
+        }
     }
 
     /// Takes what a peer has seen of this directory as evidence, if it is any.

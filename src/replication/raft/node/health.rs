@@ -42,8 +42,15 @@ impl Node {
     /// Sets what heartbeats carry about this broker's data directory and its wall clock.
     #[doc(hidden)]
     pub fn watch_machine(&self, witness: &Arc<DirectoryWitness>, clock: &Arc<ClusterClock>) {
-        self.witness.get_or_init(|| Arc::clone(witness));
+        (self.peers.witness).get_or_init(|| (self.me, Arc::clone(witness)));
         self.clock.get_or_init(|| Arc::clone(clock));
+    }
+
+    /// Returns the witness that [`Self::watch_machine`] has set.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn witness(&self) -> Option<&DirectoryWitness> {
+        self.peers.witness.get().map(|(_, witness)| &**witness)
     }
 
     /// Returns the clock that [`Self::watch_machine`] has set.
@@ -160,7 +167,7 @@ impl Node {
             }
             *last = Some((now, Arc::downgrade(&guard)));
         }
-        if let Some(witness) = self.witness.get() {
+        if let Some(witness) = self.witness() {
             witness.probe_disk(guard);
         }
     }

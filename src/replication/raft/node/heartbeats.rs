@@ -222,7 +222,7 @@ impl Node {
             .map_or(Pace::Fast, |it| it.pace);
         let request = proto::BeatRequest {
             is_disk_full: self.full_disks.get(self.me),
-            lineage: (self.witness.get().map(|it| it.announced())).unwrap_or_default(),
+            lineage: (self.witness().map(|it| it.announced())).unwrap_or_default(),
             ..heartbeat_wire::put_heartbeat(self.me, heartbeat)
         };
         let mut client = link.liveness();
@@ -235,7 +235,7 @@ impl Node {
             Ok(Ok(reply)) => {
                 let mut reply = reply.into_inner();
                 let seen = DirectoryVersion::from_bytes(std::mem::take(&mut reply.seen_directory));
-                if let Some((witness, seen)) = self.witness.get().zip(seen) {
+                if let Some((witness, seen)) = self.witness().zip(seen) {
                     witness.hear(seen);
                 }
                 let time = reply.time_ms.map(Timestamp);

@@ -18,7 +18,6 @@ use tokio::time::Instant;
 
 use super::awake::AwakeGroups;
 use super::cluster_clock::ClusterClock;
-use super::directory_witness::DirectoryWitness;
 use super::election_requests::ElectionRequests;
 use super::full_disks::FullDisks;
 use super::leases::{CachedLease, LivenessGuard, SharedLiveness};
@@ -28,7 +27,7 @@ use super::transfers::TransferHook;
 use crate::lag::Lag;
 use crate::liveness::{Ack, Beat, Due, Heartbeat, HeartbeatResponse, Lagging, Liveness};
 use crate::transport::Peers;
-use crate::transport::groups::{Groups, ReplicaHandle, ReplicaState};
+use crate::transport::groups::{Groups, ReplicaHandle, ReplicaState, VotePolicy};
 
 /// How often a group that clients keep using is reported to the failure detector.
 pub(super) const USE_REPORT_INTERVAL: Duration = Duration::from_secs(8);
@@ -62,7 +61,6 @@ pub struct Node {
     /// See [`Node::note_cut_off`]. In milliseconds since the start.
     pub(super) cut_off_until: AtomicU64,
     pub(super) disk: OnceLock<Weak<dyn Disk>>,
-    pub(crate) witness: OnceLock<Arc<DirectoryWitness>>,
     pub(super) clock: OnceLock<Arc<ClusterClock>>,
     /// When the last probe of the disk began, and a token that lives until it ends.
     pub(super) disk_probe: Mutex<Option<(Duration, Weak<()>)>>,
@@ -143,7 +141,6 @@ impl Node {
             is_degraded: AtomicBool::new(false),
             cut_off_until: AtomicU64::new(0),
             disk: OnceLock::new(),
-            witness: OnceLock::new(),
             clock: OnceLock::new(),
             disk_probe: Mutex::default(),
             clients: OnceLock::new(),
@@ -539,7 +536,7 @@ impl Node {
                 .here(group)
                 .is_some_and(|member| leads(&member.standing(), member.replica(), *term))
         };
-        if !leads() {
+        if !leads() || !self.may_lead(group, *term) {
             return false;
         }
         self.liveness().claim(group, *term);
@@ -693,7 +690,8 @@ impl Node {
     pub(super) fn confirm_claim(&self, group: PartitionId) -> Option<Arc<dyn ReplicaHandle>> {
         let term = self.liveness().claimed_in(group)?;
         let replica = self.groups.here(group);
-        let replica = replica.filter(|it| leads(&it.standing(), it.replica(), term));
+        let replica = replica
+            .filter(|it| leads(&it.standing(), it.replica(), term) && self.may_lead(group, term));
         if replica.is_none() {
             self.liveness().withdraw(group);
             self.began().unclaimed.insert(group);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, LogId, PartitionId, RaftIndex, ReplicaId, Term};
 
+use super::directory_witness::DirectoryWitness;
 use super::state::Node;
 use crate::transport::groups::{ReplicaHandle, VoteKind, VotePolicy};
 
@@ -27,11 +28,11 @@ impl Node {
         is_over.then_some(standing.term)
     }
 
-    /// Returns whether the local replica may help to elect a log that ends with `last`
+    /// Returns whether the local replica may help to elect a log that ends with `last`, in `term`
     /// (`reverted-votes`).
-    pub(crate) fn may_elect(&self, group: PartitionId, last: Option<LogId>) -> bool {
-        self.witness.get().is_none_or(|witness| match group {
-            PartitionId::CONTROLLER => witness.may_elect_controller(last),
+    pub(crate) fn may_elect(&self, group: PartitionId, term: Term, last: Option<LogId>) -> bool {
+        self.witness().is_none_or(|witness| match group {
+            PartitionId::CONTROLLER => witness.may_elect_controller(term, last),
             _ => !witness.is_reverted(),
         })
     }
@@ -58,7 +59,7 @@ impl Node {
 impl VotePolicy for Node {
     fn may_stand(&self, group: PartitionId, term: Term, asked: VoteKind) -> bool {
         let log = self.groups().log(group);
-        if !self.may_elect(group, log.and_then(|it| it.state().last)) {
+        if !self.may_elect(group, term, log.and_then(|it| it.state().last)) {
             return false;
         }
         let now = self.now();
@@ -120,6 +121,16 @@ impl VotePolicy for Node {
         term: Term,
     ) -> Option<RaftIndex> {
         self.groups().here(group)?.acknowledged_by(replica, term)
+    }
+
+    fn may_lead(&self, group: PartitionId, term: Term) -> bool {
+        if !self.witness().is_some_and(DirectoryWitness::is_reverted) {
+            return true;
+        }
+        // No other replica could record the new epoch.
+        let is_only_voter = (self.voters.read().get(&group)).is_some_and(|it| it.len() == 1);
+        let last = self.groups().log(group).and_then(|it| it.state().last);
+        (group == PartitionId::CONTROLLER && is_only_voter) || self.may_elect(group, term, last)
     }
 
     fn refused_as_full(&self, group: PartitionId, follower: BrokerId) {

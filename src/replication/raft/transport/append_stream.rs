@@ -9,6 +9,7 @@ use std::task::{Poll, ready};
 
 use futures::future::{AbortHandle, Abortable, Either, select};
 use ottla_base::sync::Mutex;
+use ottla_net::BoxFuture;
 use tokio::sync::mpsc;
 use tonic::Status;
 
@@ -23,6 +24,9 @@ use crate::shard::Shard;
 
 /// A session's responses. The channel closes when the stream breaks.
 pub type Replies = mpsc::UnboundedReceiver<AppendReply>;
+
+/// Completes when the stream may send the requests that it has queued.
+pub(super) type DirectoryCheck = BoxFuture<'static, Result<(), Status>>;
 
 /// One append stream.
 pub(super) struct AppendStream {
@@ -68,6 +72,7 @@ impl AppendStream {
         destination: &Arc<Destination>,
         mut client: ReplicationClient<Channel>,
         messages: &Arc<AtomicU64>,
+        check: Option<DirectoryCheck>,
     ) -> Arc<Self> {
         let (sender, mut queue) = mpsc::unbounded_channel();
         let frames = futures::stream::poll_fn(move |context| {
@@ -79,6 +84,9 @@ impl AppendStream {
             Sink::Grpc(sender),
             messages,
             |this| async move {
+                if let Some(check) = check {
+                    check.await?;
+                }
                 let mut replies = client.append(request).await?.into_inner();
                 while let Some(reply) = replies.message().await? {
                     this.dispatch(reply);
@@ -93,11 +101,15 @@ impl AppendStream {
         destination: &Arc<Destination>,
         shard: &Arc<Shard>,
         messages: &Arc<AtomicU64>,
+        check: Option<DirectoryCheck>,
     ) -> Arc<Self> {
         let (outbox, peer) = (Arc::<Outbox>::default(), Arc::clone(destination));
         let (sink, tasks) = (Sink::Framed(Arc::clone(&outbox)), shard.task_group());
         Self::start(destination, sink, messages, |this| async move {
             let connection = peer.connect_framed().await?;
+            if let Some(check) = check {
+                check.await.map_err(io::Error::other)?;
+            }
             let (reading, writing) = connection.run(outbox, move |reply| this.dispatch(reply));
             Err::<(), io::Error>(tokio::select! {
                 biased;

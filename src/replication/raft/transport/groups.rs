@@ -189,6 +189,12 @@ pub trait VotePolicy: Send + Sync + std::fmt::Debug {
         None
     }
 
+    /// Returns `false` if the local leader of `term` may have forgotten entries that it has sent.
+    #[doc(hidden)]
+    fn may_lead(&self, _: PartitionId, _: Term) -> bool {
+        true
+    }
+
     /// Records that a follower has refused entries for lack of space.
     #[doc(hidden)]
     fn refused_as_full(&self, _: PartitionId, _follower: BrokerId) {}

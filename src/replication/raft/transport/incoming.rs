@@ -78,13 +78,13 @@ impl Incoming {
     fn open(&mut self, number: u64, target: proto::Target, vote: &Bytes) -> Result<(), Refusal> {
         let acknowledged = target.acknowledged.map(RaftIndex);
         let (group, replica) = replica(&self.node, Some(target))?;
-        if let Some(witness) = self.node.witness.get() {
+        if let Some(witness) = self.node.witness() {
             let term = wire::vote(vote).ok().map(|it| Term(it.leader_id.term));
             if (acknowledged.zip(term)).is_some_and(|(index, term)| replica.has_lost(index, term)) {
                 witness.note_lost_entry();
             }
             let is_refused = match group {
-                PartitionId::CONTROLLER => witness.is_controller_unsafe(),
+                PartitionId::CONTROLLER => !witness.may_follow_controller(term.unwrap_or_default()),
                 _ => witness.is_reverted(),
             };
             if is_refused {

@@ -17,6 +17,7 @@ use tonic::transport::Endpoint;
 use super::append_stream::AppendStream;
 pub use super::append_stream::Replies;
 use super::channel::{Channel, Destination};
+use super::directory_check;
 use super::disconnects::Ended;
 use super::proto::liveness_client::LivenessClient;
 use super::proto::membership_client::MembershipClient;
@@ -24,6 +25,7 @@ use super::proto::replication_client::ReplicationClient;
 use super::receive_limit::ReceiveLimit;
 use super::{MESSAGE_BYTES_MAX, WINDOW_BYTES, beats, proto};
 use crate::liveness::Timing;
+use crate::node::directory_witness::DirectoryWitness;
 use crate::shard::Shard;
 
 /// The limit on data in flight to a peer, in KiB. One semaphore permit is one KiB.
@@ -315,16 +317,21 @@ impl Link {
 
     /// Returns an append stream, which is opened if necessary. `framed` is the number of a framed
     /// stream and the shard that reads it, or `None` for the gRPC stream.
-    pub(super) fn append_stream(&self, framed: Option<(usize, &Arc<Shard>)>) -> Arc<AppendStream> {
+    pub(super) fn append_stream(
+        &self,
+        framed: Option<(usize, &Arc<Shard>)>,
+        witness: Option<&(BrokerId, Arc<DirectoryWitness>)>,
+    ) -> Arc<AppendStream> {
         let (key, mut streams) = (framed.map(|(number, _)| number), self.streams.lock());
         if let Some(stream) = streams.get(&key).filter(|stream| !stream.is_closed()) {
             return Arc::clone(stream);
         }
+        let (peer, messages) = (&self.destination, &self.append_messages);
+        let check = witness
+            .and_then(|(me, witness)| directory_check::check(peer, self.liveness(), *me, witness));
         let stream = match framed {
-            Some((_, shard)) => {
-                AppendStream::framed(&self.destination, shard, &self.append_messages)
-            }
-            None => AppendStream::grpc(&self.destination, self.data(), &self.append_messages),
+            Some((_, shard)) => AppendStream::framed(peer, shard, messages, check),
+            None => AppendStream::grpc(peer, self.data(), messages, check),
         };
         streams.insert(key, Arc::clone(&stream));
         stream

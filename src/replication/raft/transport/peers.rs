@@ -15,6 +15,7 @@ use super::append_stream::AppendStream;
 use super::disconnects::{Ended, EndedHook};
 use super::link::Link;
 use crate::liveness::Timing;
+use crate::node::directory_witness::DirectoryWitness;
 use crate::shard::Shard;
 use crate::shards::Shards;
 
@@ -37,6 +38,7 @@ pub struct Peers {
     /// Set by the node.
     pub(crate) flaws: OnceLock<Flaws>,
     pub(crate) timing: OnceLock<Timing>,
+    pub(crate) witness: OnceLock<(BrokerId, Arc<DirectoryWitness>)>,
 }
 
 impl std::fmt::Debug for Peers {
@@ -76,6 +78,7 @@ impl Peers {
             closes_idle: Arc::default(),
             flaws: OnceLock::new(),
             timing: OnceLock::new(),
+            witness: OnceLock::new(),
         })
     }
 
@@ -150,10 +153,11 @@ impl Peers {
 
     /// Returns the stream on `link` that carries a group's sessions.
     pub(super) fn append_stream(&self, link: &Link, group: PartitionId) -> Arc<AppendStream> {
-        link.append_stream(self.is_framed(group).then(|| {
+        let framed = self.is_framed(group).then(|| {
             let number = self.shards().number_of(group) % STREAMS_MAX;
             (number, self.shards().get(number))
-        }))
+        });
+        link.append_stream(framed, self.witness.get())
     }
 
     pub(crate) fn timing(&self) -> Timing {

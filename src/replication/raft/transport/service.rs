@@ -377,7 +377,7 @@ async fn vote_for(
     if asked == VoteKind::PreVote {
         node.resync_candidate(group, candidate.broker, term);
     }
-    if !node.may_elect(group, candidacy.last_log_id.as_ref().map(log_id)) {
+    if !node.may_elect(group, term, candidacy.last_log_id.as_ref().map(log_id)) {
         let why = "this replica was reverted, and may have acknowledged a longer log";
         return Err(Status::unavailable(why));
     }
@@ -401,26 +401,21 @@ impl Liveness for Service {
         request: Request<proto::BeatRequest>,
     ) -> Result<Response<proto::BeatReply>, Status> {
         self.check(&request)?;
-        if request
-            .get_ref()
-            .extension
-            .as_ref()
-            .is_some_and(|it| !it.padding.is_empty())
-        {
-            return Ok(Response::new(proto::BeatReply::default()));
-        }
-        let is_disk_full = request.get_ref().is_disk_full;
         let mut request = request.into_inner();
-        let lineage = std::mem::take(&mut request.lineage);
-        let (from, beat) = heartbeat_wire::heartbeat(request)?;
-        let is_peer = self.node.peers().link(from).is_some();
-        let witness = self.node.witness.get().filter(|_| is_peer);
-        let seen = witness.and_then(|it| it.observe(from, lineage));
+        let (lineage, sender) = (std::mem::take(&mut request.lineage), BrokerId(request.from));
+        let is_peer = self.node.peers().link(sender).is_some();
+        let witness = self.node.witness().filter(|_| is_peer);
+        let seen = witness.and_then(|it| it.observe(sender, lineage));
         let about_machines = proto::BeatReply {
             seen_directory: seen.map(|it| it.to_bytes()).unwrap_or_default(),
             time_ms: self.node.clock().map(|it| it.own_time().0),
             ..Default::default()
         };
+        if (request.extension.as_ref()).is_some_and(|it| !it.padding.is_empty()) {
+            return Ok(Response::new(about_machines));
+        }
+        let is_disk_full = request.is_disk_full;
+        let (from, beat) = heartbeat_wire::heartbeat(request)?;
         let ack = self.node.respond_to_heartbeat(from, beat);
         // The heartbeats of a machine that was reverted with its memory look outdated.
         if ack.is_none() && seen.is_some() {

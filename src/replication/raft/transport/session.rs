@@ -262,9 +262,12 @@ where
         let (Some(session), Some(link)) = (&self.session, &self.link) else {
             return Err("the broker's address is unknown");
         };
+        let term = Term(request.vote.leader_id.term);
+        if (self.target).is_some_and(|target| !self.route.votes.may_lead(target.group, term)) {
+            return Err("this broker's data directory was reverted");
+        }
         let is_routine = self.notices.is_routine(&request);
         self.notices.sending(&request);
-        let term = Term(request.vote.leader_id.term);
         let mut frame = wire::put_append(session.number(), request);
         frame.target = self.target.take().map(|target| {
             let held = (self.route.votes).acknowledged(target.group, target.replica, term);

@@ -145,6 +145,42 @@ pub async fn revert_one(mut setup: Setup, seed: u64) -> Result<(), String> {
     setup.await_status(None).await
 }
 
+/// Cuts the victim off, and gives its peers evidence of a revert, as if it had resumed from a memory
+/// snapshot. Its process and its leaderships continue.
+pub async fn resume_from_memory(mut setup: Setup) -> Result<(), String> {
+    let (fleet, [victim, peers @ ..]) = (setup.fleet.clone(), setup.replicas);
+    let load = Load::start(&setup.data, 0..2, LOAD_PAUSE, &mut setup.turn);
+    load.progress().await;
+    let node_of = |broker| fleet.running(broker).expect("it runs").node.clone();
+    let (resumed, id) = (node_of(victim), BrokerId(broker_id(victim)));
+    let mut later = resumed
+        .witness()
+        .expect("it is set")
+        .read(|it| it.own.clone());
+    later.version.count += 1_000;
+
+    fleet.switch.unplug(victim);
+    setup.wait_up_to(600).await;
+    for peer in peers {
+        let node = node_of(peer);
+        let witness = node.witness().expect("it is set");
+        assert_eq!(witness.change(|it| it.observe(id, &later)), Ok(true));
+        node.peers().link(id).expect("it is a peer").break_off();
+        let back = resumed.peers().link(BrokerId(broker_id(peer)));
+        back.expect("it is a peer").break_off();
+    }
+    fleet.switch.heal();
+
+    until("the directory has a new epoch", || {
+        let witness = resumed.witness().expect("it is set");
+        witness.read(|it| !it.is_reverted() && it.own.version.epoch > later.version.epoch)
+    })
+    .await;
+    load.progress().await;
+    load.finish().await;
+    setup.await_status(None).await
+}
+
 /// Reverts the victim, which has a single replica, and then puts its newer directory back.
 pub async fn undo_revert(mut setup: Setup) -> Result<(), String> {
     let (fleet, victim) = (setup.fleet.clone(), setup.victim);
