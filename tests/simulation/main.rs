@@ -243,7 +243,7 @@ fn a_run_without_faults_delivers_every_record_exactly_once() {
 fn the_same_seed_produces_identical_network_and_disk_bytes() {
     own_process!();
     let plan = Plan {
-        batches: 1_100,
+        batches: 1_300,
         value_bytes: 40,
         is_uneven: false,
         faults: vec![FaultAt::Power(300), FaultAt::Kill(200), FaultAt::Power(150)],

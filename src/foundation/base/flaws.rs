@@ -83,6 +83,8 @@ pub enum Flaw {
     WalEarlierSyncTrusted,
     /// A segment counts as synced once its writeback has finished.
     WritebackTakenForSync,
+    /// A segment is synced without the appends that are still in memory.
+    TailSyncedUnwritten,
     /// The cleaner treats aborted records as committed.
     CleanerKeepsAborted,
     /// The cleaner removes corrupt batches.

@@ -344,8 +344,10 @@ impl LogFlusher {
     /// Switches between page-cache and fsync durability for subsequent appends.
     pub fn set_page_cache(&self, page_cache: bool) {
         self.page_cache.store(page_cache, Ordering::Relaxed);
+        let wal = self.small_flushes().map(|it| it.wal());
+        self.log.allow_small_flushes(wal.is_some(), self.flaws);
         self.log
-            .allow_small_flushes(self.small_flushes().is_some(), self.flaws);
+            .buffer_appends(wal.map(|it| Arc::clone(it.tails())));
     }
 
     fn small_flushes(&self) -> Option<&Arc<SmallFlushes<Self>>> {
@@ -387,6 +389,8 @@ impl LogFlusher {
         if self.flusher.is_dead() {
             return done(Err(sync_failed_error()));
         }
+        // An append that began before a change of durability may not be in the page cache.
+        let must_sync = must_sync || !self.is_page_cache() || self.log.has_tail();
         let mut queue = self.lock();
         if queue.ended {
             drop(queue);
@@ -405,7 +409,7 @@ impl LogFlusher {
         // be acknowledged ahead of one that is waiting for a sync.
         let overtakes = queue.awaited || !queue.pending.is_empty();
         let is_full = queue.dirty_records >= self.flush_records.load(Ordering::Relaxed);
-        if must_sync || overtakes || is_full || !self.is_page_cache() {
+        if must_sync || overtakes || is_full {
             queue.pending.push_back((last, done));
             return self.start(queue);
         }

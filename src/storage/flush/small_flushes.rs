@@ -211,6 +211,10 @@ impl<L: DirtyLog> SmallFlushes<L> {
         metrics.zero_bytes.inc_by(counts.zero_bytes);
         metrics.fallbacks.inc_by(counts.fallbacks);
 
+        if let Some(error) = self.wal.tails().failure() {
+            (self.die)(format!("failed to write a segment: {error}"));
+        }
+
         let is_late = self.wal.is_erasure_late();
         if !self.is_erasure_late.swap(is_late, Ordering::Relaxed) && is_late {
             tracing::warn!(

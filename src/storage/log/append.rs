@@ -7,10 +7,11 @@
 //! - Record batches never fill the disk. They leave some free space on the filesystem, and some
 //!   preallocated space at the end of each log, for Raft-internal entries and for commands that can
 //!   free up space.
-//! - Entries become visible to readers only after they are completely written. After a failed write
-//!   the log accepts no more writes, because the file contents past its end are unknown.
+//! - Entries become visible to readers only after they are completely written, or are in the
+//!   segment's tail. After a failed write the log accepts no more writes, because the file contents
+//!   past its end are unknown.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -411,6 +412,7 @@ impl Log {
         first: RaftIndex,
         bytes: u64,
     ) -> Result<Arc<Segment>, LogError> {
+        self.write_tail()?;
         let name = self.shared().next_name(first, writer.generation);
         let segment = self.create(writer, name, bytes)?;
         let sealed = {
@@ -472,10 +474,10 @@ impl Log {
     }
 
     fn write(&self, segment: &Segment, pos: u64, entries: &[StampedEntry]) -> Result<(), LogError> {
-        let slices: Vec<IoSlice<'_>> = entries.iter().flat_map(StampedEntry::slices).collect();
+        let budget = self.shared().tails.clone();
         segment
             .file
-            .write_at(pos, &slices)
+            .append(pos, entries, budget.as_ref())
             .map_err(|error| self.stop(error))
     }
 

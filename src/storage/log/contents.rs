@@ -94,10 +94,7 @@ impl Log {
         }
         // If the file was last modified before `than`, all its records are older. Otherwise every
         // batch must have a timestamp.
-        let is_old = self
-            .disk
-            .modified(&found.path())?
-            .is_some_and(|modified| modified < than);
+        let is_old = self.is_modified_before(&found, than)?;
         Ok(is_old || (newest != NO_TIMESTAMP && !found.has_untimed()?))
     }
 
@@ -107,8 +104,16 @@ impl Log {
     /// If a disk operation fails.
     pub fn is_written_before(&self, segment: &SegmentInfo, than: Timestamp) -> io::Result<bool> {
         let found = self.shared().segment_of_index(segment.first_index).cloned();
-        let modified = found.map(|it| self.disk.modified(&it.path())).transpose()?;
-        Ok(modified.flatten().is_some_and(|modified| modified < than))
+        found.map_or(Ok(false), |it| self.is_modified_before(&it, than))
+    }
+
+    fn is_modified_before(&self, segment: &Segment, than: Timestamp) -> io::Result<bool> {
+        // The file's time does not cover its tail.
+        if segment.file.has_tail() {
+            return Ok(false);
+        }
+        let modified = self.disk.modified(&segment.path())?;
+        Ok(modified.is_some_and(|modified| modified < than))
     }
 
     pub(super) fn first_timestamp_of(&self, segment: &Arc<Segment>) -> io::Result<Timestamp> {

@@ -15,10 +15,11 @@ use ottla_base::flaws::Flaws;
 use ottla_base::ids::{LogId, PartitionId};
 
 use crate::checkpoint::{FilePosition, FlushedPoint};
-use crate::disk::{Disk, Writeback};
+use crate::disk::{Disk, DiskFile, Writeback};
 use crate::error::LogError;
 use crate::partition_log::{Log, SharedLogState};
 use crate::segment::Segment;
+use crate::segment::tail::TailBudget;
 use crate::shrink::seal_active;
 
 /// The number of bytes synced between two flushed marks in the journal.
@@ -124,6 +125,13 @@ impl Log {
         (unflushed.is_kept, unflushed.flaws) = (allowed, flaws);
     }
 
+    /// Lets small appends stay in memory, or with `None` makes each append write its entries. The
+    /// caller must flush through the WAL that `budget` belongs to.
+    #[doc(hidden)]
+    pub fn buffer_appends(&self, budget: Option<Arc<TailBudget>>) {
+        self.shared_mut().tails = budget;
+    }
+
     /// Starts a flush of all appended entries. Returns `None` if they are already durable.
     pub fn begin_flush(&self) -> Option<FlushPlan> {
         let shared = &mut *self.shared_mut();
@@ -194,8 +202,10 @@ impl Log {
             );
         }
         for (segment, bytes) in &plan.files {
-            let mut state = segment.lock();
-            state.synced = state.synced.max(*bytes);
+            // A flush skips the sync of a segment that was removed.
+            if !segment.is_removed() {
+                segment.set_synced(*bytes);
+            }
         }
         shared.dirty.retain(|segment| {
             let state = segment.lock();

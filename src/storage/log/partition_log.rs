@@ -27,6 +27,7 @@ use crate::error::{CorruptRange, LogError};
 use crate::journal::{Journal, JournalCallback};
 use crate::name::SegmentName;
 use crate::segment::Segment;
+use crate::segment::tail::TailBudget;
 use crate::unflushed::UnflushedBuffer;
 
 /// The maximum number of sealed-segment indexes that a log keeps in memory.
@@ -202,6 +203,8 @@ pub(super) struct SharedLogState {
     pub(crate) epochs: EpochTable,
     pub(super) recent: EntryCache,
     pub(super) unflushed: UnflushedBuffer,
+    /// Set while small appends may stay in memory.
+    pub(super) tails: Option<Arc<TailBudget>>,
     /// Segments that may have unsynced bytes, oldest first.
     pub(super) dirty: VecDeque<Arc<Segment>>,
     /// The number of segment files created. `files_created_synced` counts those whose directory
@@ -389,16 +392,18 @@ impl Log {
     pub fn close(&self) {
         let _writer = self.writer();
         self.background.end();
+        // The WAL learns of a failure when it syncs the segment.
+        drop(self.write_tail());
         self.mark_closed();
     }
 
     /// Like [`Log::close`], but does not block. Returns `false` without closing the log if another
-    /// thread is using its files.
+    /// thread is using its files, or if entries have yet to be written.
     pub fn try_close(&self) -> bool {
         let Some(_writer) = self.writer_if_free() else {
             return false;
         };
-        let has_ended = self.background.try_end();
+        let has_ended = !self.has_tail() && self.background.try_end();
         if has_ended {
             self.mark_closed();
         }
@@ -443,6 +448,21 @@ impl Log {
             .last()
             .filter(|_| shared.has_active)
             .cloned()
+    }
+
+    /// Returns whether appended entries have yet to be written to their file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_tail(&self) -> bool {
+        let shared = self.shared();
+        shared.segments.last().is_some_and(|it| it.file.has_tail())
+    }
+
+    /// Writes the entries that are only in memory. Only the active segment can have any, provided
+    /// that this is called before it is sealed. The caller must hold `writer`.
+    pub(super) fn write_tail(&self) -> Result<(), LogError> {
+        let written = self.active().map_or(Ok(()), |it| it.file.write_tail());
+        written.map_err(|error| self.stop(error))
     }
 
     /// Loads a segment's complete index and returns newly found corrupt ranges. If too many indexes
@@ -499,6 +519,7 @@ impl SharedLogState {
             epochs: EpochTable::default(),
             recent: EntryCache::default(),
             unflushed: UnflushedBuffer::default(),
+            tails: None,
             dirty: VecDeque::new(),
             files_created: 0,
             files_created_synced: 0,

@@ -594,7 +594,7 @@ impl Recovery {
             // allocated from the previous run, unless it was truncated with the tail. Most logs are
             // idle and need no more than that.
             if file.len > end {
-                let allocated = allocate_slack(active.file.as_ref(), end)?;
+                let allocated = allocate_slack(&active.file, end)?;
                 active.lock().allocated = allocated;
             } else {
                 active.lock().occupied = file.allocated;

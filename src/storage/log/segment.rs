@@ -10,8 +10,10 @@ mod check;
 pub(super) mod checked_chunks;
 pub(super) mod entry_reader;
 pub(super) mod resync;
+pub(super) mod tail;
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -19,10 +21,11 @@ use checked_chunks::{CheckedChunks, chunks};
 use ottla_base::ids::{Offset, RaftIndex, Timestamp};
 use ottla_base::sync::{Mutex, MutexGuard, order};
 use ottla_protocol::batch::BatchHeader;
+use tail::SegmentFile;
 
 use crate::aborted_index::AbortedIndex;
 use crate::cleaned::manifest::CleanedFile;
-use crate::disk::{Disk, DiskFile, Open, remove_if_exists};
+use crate::disk::{Disk, DiskFile, Open, Writeback, remove_if_exists};
 use crate::entry::{EntryFault, SegmentPoint, StampedEntry, is_served};
 use crate::error::CorruptRange;
 use crate::index::{Index, NO_TIMESTAMP};
@@ -35,7 +38,7 @@ const ENTRIES_BEFORE_FIRST_BATCH: usize = 64;
 pub(super) struct Segment {
     pub(crate) name: SegmentName,
     dir: String,
-    pub(crate) file: Arc<dyn DiskFile>,
+    pub(crate) file: SegmentFile,
     /// The segment's entry in the journal's manifest, if this is a cleaned segment.
     pub(crate) cleaned: Option<Box<CleanedFile>>,
     state: Mutex<State, order::Segment>,
@@ -85,7 +88,7 @@ pub(super) struct State {
     /// Whether the removal is under way, so that recovery no longer needs any of the data.
     pub(super) is_unlinked: bool,
     /// The position up to which writeback was started. This says nothing about durability.
-    pub(super) written_back: u64,
+    written_back: u64,
     /// Incremented whenever a corrupt range is narrowed or repaired, so that a thread can detect
     /// that its earlier reads are stale.
     repair_generation: u64,
@@ -140,7 +143,7 @@ impl Segment {
         Arc::new(Self {
             name,
             dir: dir.to_owned(),
-            file,
+            file: SegmentFile::new(file),
             cleaned: None,
             state: Mutex::new(state),
         })
@@ -155,7 +158,7 @@ impl Segment {
         Arc::new(Self {
             name: listed.name,
             dir: dir.to_owned(),
-            file,
+            file: SegmentFile::new(file),
             cleaned: Some(Box::new(listed)),
             state,
         })
@@ -193,6 +196,30 @@ impl Segment {
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State, order::Segment> {
         self.state.lock()
+    }
+
+    /// Records that the bytes before `end` are durable in this file.
+    pub(super) fn set_synced(&self, end: u64) {
+        let mut state = self.lock();
+        state.synced = state.synced.max(end).min(state.end.pos);
+        self.assert_written(state.synced);
+    }
+
+    /// Writes a range to the device, without making it durable. Blocks.
+    pub(super) fn write_back(&self, range: Range<u64>, phase: Writeback) -> io::Result<()> {
+        self.file.write_back(range.clone(), phase)?;
+        let mut state = self.lock();
+        state.written_back = state.written_back.max(range.end);
+        self.assert_written(state.written_back);
+        Ok(())
+    }
+
+    fn assert_written(&self, end: u64) {
+        assert!(
+            end <= self.file.written() || self.file.skips_tail(),
+            "synced-is-written: byte {end} of {} is only in memory",
+            self.path()
+        );
     }
 
     pub(super) fn corrupt_range(&self, bad: CorruptSpan) -> CorruptRange {
@@ -417,6 +444,8 @@ impl Segment {
             let mut state = self.lock();
             (state.removed, state.is_unlinked) = (true, true);
         }
+        // A reader must not write it later, when another file may have this name.
+        drop(self.file.write_tail());
         for suffix in [LOG, INDEX, ABORTED] {
             remove_if_exists(disk, &path(&self.dir, self.name, suffix))?;
         }

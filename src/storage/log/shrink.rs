@@ -19,7 +19,7 @@ use ottla_base::sync::{Mutex, order};
 
 use crate::append::{SLACK_BYTES, allocate_slack, has_reserve_left, space_for_batches};
 use crate::background::BackgroundJobs;
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskFile};
 use crate::index::SPACING;
 use crate::partition_log::{Log, Writer};
 use crate::segment::{Segment, State};
@@ -68,7 +68,7 @@ impl Log {
             }
         }
 
-        let active = active.filter(|active| active.lock().begin_idle());
+        let active = active.filter(|active| active.lock().begin_idle() || active.file.has_tail());
         if (active.is_none() && unsynced.is_empty()) || self.failed.load(Ordering::Acquire) {
             return;
         }
@@ -108,7 +108,10 @@ impl ShrinkJob {
         if let Some(active) = &self.active {
             let released = {
                 let _writer = writer.lock();
-                self.background.run_now(|| self.release_space(active))
+                self.background.run_now(|| {
+                    active.file.write_tail()?;
+                    self.release_space(active)
+                })
             };
             if let Some(Ok(has_released)) = released {
                 drop(
@@ -199,7 +202,7 @@ pub(super) fn seal_active(disk: &dyn Disk, active: &Segment) -> io::Result<()> {
     if has_excess {
         truncate_to_slack(active)?;
     } else if lacks_slack {
-        allocate_slack(active.file.as_ref(), end)?;
+        allocate_slack(&active.file, end)?;
     }
     if has_excess || is_new_and_empty || !is_synced(active) {
         active.file.sync()?;
@@ -219,7 +222,7 @@ fn truncate_to_slack(active: &Segment) -> io::Result<()> {
         state.end.pos
     };
     active.file.set_len(end)?;
-    let allocated = allocate_slack(active.file.as_ref(), end)?;
+    let allocated = allocate_slack(&active.file, end)?;
     active.lock().allocated = allocated;
     Ok(())
 }

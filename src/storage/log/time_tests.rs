@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_base::flaws::Flaws;
 use ottla_base::ids::{Offset, RaftIndex, Timestamp};
 
 use super::*;
 use crate::entry::{EntryBody, RaftEntryKind};
+use crate::segment::tail::TailBudget;
 use crate::test_kit::{Kit, PARTITION, batch, entry, timed_batch};
 
 #[test]
@@ -179,4 +181,15 @@ fn a_segment_without_timestamps_is_due_to_roll_after_segment_ms_of_wall_clock_ti
             .expect("there")[0]
             .starts_segment
     );
+}
+
+#[test]
+fn a_batch_without_a_timestamp_that_is_only_in_memory_has_not_expired() {
+    let kit = Kit::new(10_000);
+    kit.log.buffer_appends(Some(TailBudget::new(Flaws::NONE)));
+    kit.append(1, timed_batch(1, 1, 10, 5000));
+    kit.disk.set_modified(Timestamp(5000));
+    kit.append(1, timed_batch(2, 1, 10, -1));
+    let is_older = kit.log.is_older(&kit.log.segments()[0], Timestamp(90_000));
+    assert!(!is_older.expect("the disk works"));
 }

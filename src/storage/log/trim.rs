@@ -16,7 +16,7 @@ use ottla_base::ids::{LogId, Offset, RaftIndex};
 
 use crate::append::SLACK_BYTES;
 use crate::checkpoint::FlushedPoint;
-use crate::disk::Lane;
+use crate::disk::{DiskFile, Lane};
 use crate::entry::SegmentPoint;
 use crate::error::LogError;
 use crate::name::SegmentName;
@@ -71,6 +71,7 @@ impl Log {
             }
         }
 
+        self.write_tail()?;
         // Look up the truncation position without holding `shared`, because the lookup may read
         // from disk.
         let holds = self.shared().segment_of_index(from).cloned();
@@ -188,6 +189,7 @@ impl Log {
         let Some(checkpoint) = group.checkpoints.into_iter().find(|it| it.id == upto) else {
             return Err(LogError::PurgeWithoutCheckpoint { upto, last });
         };
+        self.write_tail()?;
         writer.generation += 1;
         let beginning = FlushedPoint::beginning(&checkpoint, writer.generation);
         let removed = {

@@ -18,6 +18,8 @@ mod erase;
 mod extents;
 mod file;
 mod frame;
+#[cfg(test)]
+mod interleavings;
 mod recovery;
 mod recycle;
 #[cfg(test)]

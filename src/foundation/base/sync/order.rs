@@ -73,6 +73,8 @@ in_order! {
     WalSegments,
     /// One segment.
     Segment,
+    /// The unwritten end of a segment, held while it is written (`log/segment/tail`).
+    SegmentTail,
     /// The journal's file, held by the thread that commits.
     JournalFile,
     /// The journal's in-memory state and pending writes.

@@ -249,3 +249,25 @@ async fn the_frames_of_an_earlier_process_are_erased_in_small_steps() {
     assert!(broker.burst.0 < 2 * STEP_BYTES, "{:?}", broker.burst);
     assert!(!broker.keeps_secret());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_change_to_page_cache_durability_acknowledges_nothing_that_is_only_in_memory() {
+    let mut broker = Broker::new(1);
+    broker.write(0);
+    let last = broker.write(0);
+    let (flusher, index) = (&broker.logs[0], last.index.next());
+    let body = EntryBody::Raft {
+        kind: RaftEntryKind::Command,
+        body: Bytes::new(),
+    };
+    let id = LogId { index, ..last };
+    flusher.log.append(&[NewEntry { id, body }]).unwrap();
+    assert!(flusher.log.has_tail());
+
+    flusher.set_page_cache(true);
+    let (log, (tell, told)) = (Arc::clone(&flusher.log), oneshot::channel());
+    let done = move |_| tell.send(log.has_tail()).unwrap();
+    flusher.appended(index, (1, 64), false, Box::new(done));
+    broker.disk.run_all();
+    assert_eq!(told.await, Ok(false));
+}

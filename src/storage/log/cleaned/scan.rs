@@ -7,6 +7,7 @@ use ottla_base::ids::Offset;
 use ottla_protocol::batch::BatchHeader;
 
 use super::error::CleanError;
+use crate::disk::DiskFile;
 use crate::entry::{EntryFault, term_of};
 use crate::error::LogError;
 use crate::partition_log::Log;
@@ -58,7 +59,7 @@ impl Log {
 
         let (mut at, mut reader) = (
             start,
-            EntryReader::incremental(segment.file.as_ref(), end.pos).watched(&*segment),
+            EntryReader::incremental(&segment.file, end.pos).watched(&*segment),
         );
         while at.offset < range.end.min(end.offset) && at.pos - start.pos < max_bytes {
             if at.pos >= end.pos {

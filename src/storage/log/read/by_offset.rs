@@ -129,7 +129,7 @@ impl Log {
             let first = fetched.bytes == 0;
             match self.read_segment(&segment, from, left, visible_end, first)? {
                 SegmentRead::Spans { spans, next_offset } => {
-                    pooled::collect(&*segment.file, &spans, is_copied, &mut fetched.slices)?;
+                    pooled::collect(&segment.file, &spans, is_copied, &mut fetched.slices)?;
                     let len: u64 = spans.iter().map(|span| span.to - span.from).sum();
                     fetched.bytes += usize::try_from(len).expect("a read fits into memory");
                     left = left.saturating_sub(len);

@@ -26,7 +26,7 @@ pub(super) fn holes(disk: &dyn Disk, dir: &str, listed: &CleanedFile) -> io::Res
 
     let is_short = file.len()? < end.pos;
     let segment = Segment::cleaned(dir, listed.clone(), file);
-    let mut reader = EntryReader::entries(segment.file.as_ref(), end.pos);
+    let mut reader = EntryReader::entries(&segment.file, end.pos);
     while at.pos < end.pos {
         let fault = match reader.entry(at)? {
             Ok((header, next)) if listed.term_at(at.index) == Some(term_of(&header)) => {

@@ -24,6 +24,7 @@ use bytes::Bytes;
 use ottla_base::ids::{LogId, RaftIndex, Term};
 use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
 
+use crate::disk::DiskFile;
 use crate::entry::{
     EntryFault, MIN_ENTRY_BYTES, RaftEntryKind, SegmentPoint, is_intact, kind_of, term_of,
 };
@@ -467,7 +468,7 @@ impl Log {
             let writer = self.writer();
             self.check_writable(&writer)?;
             self.check_still_corrupt(gap)?;
-            let file = gap.segment.file.as_ref();
+            let file = &gap.segment.file;
             for entry in &entries {
                 if !is_same(gap, entry)? {
                     let written = file.write_at(entry.at.pos, &[IoSlice::new(&entry.bytes)]);
@@ -612,7 +613,7 @@ impl Log {
         last: LogId,
         end: SegmentPoint,
     ) -> Result<(), OnlineRepairError> {
-        let file = gap.segment.file.as_ref();
+        let file = &gap.segment.file;
         let mut walker = gap.segment.entries(end.pos);
         let mut at = gap.bad.from;
         while at.index < end.index {

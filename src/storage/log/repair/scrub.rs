@@ -4,6 +4,7 @@
 use std::io::IoSlice;
 use std::sync::Arc;
 
+use crate::disk::DiskFile;
 use crate::entry::{EntryFault, SegmentPoint, term_of};
 use crate::error::LogError;
 use crate::partition_log::Log;
@@ -70,7 +71,7 @@ impl Log {
                 },
             )
         };
-        let mut walker = EntryReader::direct(segment.file.as_ref(), end.pos);
+        let mut walker = EntryReader::direct(&segment.file, end.pos);
         while at.pos < upto && done.bytes < max_bytes {
             let known = segment.lock().corruption_at(at.pos);
             if let Some(bad) = known {

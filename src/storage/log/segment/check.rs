@@ -9,6 +9,7 @@ use super::checked_chunks::{CHUNK_BYTES, chunks};
 use super::entry_reader::{EntryReader, ReadWatcher};
 use super::resync::resync;
 use super::{CorruptSpan, Segment};
+use crate::disk::DiskFile;
 use crate::entry::{EntryFault, SegmentPoint};
 use crate::error::CorruptRange;
 
@@ -62,12 +63,12 @@ impl Segment {
 
     /// Returns a reader for the entry headers before position `end`.
     pub(crate) fn headers(&self, end: u64) -> EntryReader<'_> {
-        EntryReader::headers(self.file.as_ref(), end).watched(self)
+        EntryReader::headers(&self.file, end).watched(self)
     }
 
     /// Returns a reader for the complete entries before position `end`.
     pub(crate) fn entries(&self, end: u64) -> EntryReader<'_> {
-        EntryReader::entries(self.file.as_ref(), end).watched(self)
+        EntryReader::entries(&self.file, end).watched(self)
     }
 
     /// Reads `from..to` from disk and verifies each entry in it, so that the range can be served.
@@ -173,7 +174,7 @@ impl Segment {
             return Ok(next);
         }
         self.will_read(at.pos, known.pos);
-        resync(self.file.as_ref(), at, known, floor)
+        resync(&self.file, at, known, floor)
     }
 
     /// Returns the position up to which `from..to` is verified and in the page cache, and can

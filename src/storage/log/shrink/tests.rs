@@ -6,7 +6,7 @@ use ottla_base::ids::{Offset, PartitionId, PartitionIndex, RaftIndex, Timestamp}
 
 use crate::append::SLACK_BYTES;
 use crate::disk::mem_disk::MemDisk;
-use crate::disk::{Disk, Lane, Open};
+use crate::disk::{Disk, DiskFile, Lane, Open};
 use crate::entry::{EntryBody, RaftEntryKind};
 use crate::index::Index;
 use crate::journal::Journal;

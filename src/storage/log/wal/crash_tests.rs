@@ -281,6 +281,7 @@ fn planted_bugs_are_caught() {
         Flaw::WalValidFrameZeroed,
         Flaw::WalEarlierSyncTrusted,
         Flaw::WritebackTakenForSync,
+        Flaw::TailSyncedUnwritten,
     ] {
         let Err(why) = Fault::PowerCut.throughout_the_run(Flaws::plant(flaw)) else {
             panic!("{flaw:?} was not caught")

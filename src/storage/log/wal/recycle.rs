@@ -10,7 +10,7 @@ use super::contents::{Recycler, SYNC_BYTES, Unsynced};
 use super::frame::HEADERS_BYTES;
 use super::writer::Wal;
 use crate::backlog::Backlog;
-use crate::disk::Writeback;
+use crate::disk::{DiskFile, Writeback};
 use crate::segment::Segment;
 
 /// The syncs of the pacer's smallest step. Steps grow when syncs are slow, and only overlapping
@@ -106,7 +106,7 @@ impl Wal {
         // Once all data is on the device, one commit of the filesystem's journal serves every sync.
         for phase in [Writeback::Start, Writeback::Await] {
             for Write { segment, range, .. } in writes {
-                unless_removed(segment.file.write_back(range.clone(), phase))?;
+                unless_removed(segment.write_back(range.clone(), phase))?;
             }
         }
         let parts: Vec<_> = writes.chunks(SYNCS_PER_THREAD).collect();
@@ -118,8 +118,7 @@ impl Wal {
         for Write { segment, .. } in writes.iter().filter(|it| it.is_last) {
             let end = segment.lock().end.pos;
             if self.flaws.has(Flaw::WritebackTakenForSync) || unless_removed(segment.file.sync())? {
-                let mut state = segment.lock();
-                state.synced = state.synced.max(end).min(state.end.pos);
+                segment.set_synced(end);
             }
         }
         Ok(())
@@ -155,7 +154,7 @@ fn next_writes(segments: &mut Vec<Unsynced>, budget: u64) -> (Vec<Write>, u64) {
         let Some(segment) = next.segment.upgrade() else {
             continue;
         };
-        let mut state = segment.lock();
+        let state = segment.lock();
         let (from, end) = (state.clean_until(), state.end.pos);
         if state.is_unlinked || state.synced >= next.needed.min(end) {
             continue;
@@ -164,7 +163,6 @@ fn next_writes(segments: &mut Vec<Unsynced>, budget: u64) -> (Vec<Write>, u64) {
         // Splitting a segment costs an operation, so only one that exceeds a whole step is split.
         let is_last = end - from <= budget;
         let to = if is_last { end } else { from + budget - bytes };
-        state.written_back = to;
         drop(state);
         bytes += SYNC_BYTES.max(to - from);
         if !is_last {

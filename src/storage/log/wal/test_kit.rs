@@ -109,7 +109,7 @@ pub(super) struct Model {
 pub(super) struct Process {
     pub(super) disk: MemDisk,
     journal: Arc<Journal>,
-    pub(super) wal: Wal,
+    pub(super) wal: Arc<Wal>,
     pub(super) logs: Vec<Log>,
     pub(super) replayed: WalReplayReport,
     pub(super) recovered: Vec<LogRecoveryReport>,
@@ -173,7 +173,7 @@ impl Process {
         let mut this = Self {
             disk: disk.clone(),
             journal,
-            wal,
+            wal: Arc::new(wal),
             logs,
             replayed,
             recovered,
@@ -228,6 +228,7 @@ impl Process {
             PreviousShutdown { clean: false },
         )?;
         log.allow_small_flushes(true, model.flaws);
+        log.buffer_appends(Some(Arc::clone(self.wal.tails())));
         Ok((log, recovered))
     }
 

@@ -224,6 +224,7 @@ fn a_flipped_bit_before_the_last_frame_never_loses_data_silently() -> Outcome {
 fn a_damaged_frame_is_harmless_if_the_segments_have_its_records() -> Outcome {
     let (mut process, mut model) = begun()?;
     process.run(&[Write(ALL), Write(&[0])], &mut model)?;
+    process.logs.iter().try_for_each(crate::Log::write_tail)?;
     let disk = process.disk.crash_process();
     disk.flip_bit(FILES[0], HEADERS_BYTES as u64, 0)?;
     assert!(!shows_loss(&disk, &mut model)?);

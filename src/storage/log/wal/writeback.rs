@@ -59,20 +59,19 @@ impl Wal {
                 continue;
             };
             let range = {
-                let mut state = segment.lock();
+                let state = segment.lock();
                 let (from, end) = (state.clean_until(), end.min(state.end.pos));
-                state.written_back = from + end.saturating_sub(from).min(bytes);
-                if state.written_back < end {
-                    contents.to_write_back.push((weak, end));
-                }
-                from..state.written_back
+                from..from + end.saturating_sub(from).min(bytes)
             };
             done += range.end - range.start;
             if let Some(backlog) = &mut contents.writeback {
                 backlog.bytes = backlog.bytes.saturating_sub(range.end - range.start);
             }
             drop(contents);
-            unless_removed(segment.file.write_back(range, Writeback::Start))?;
+            let has_more = !range.is_empty() && range.end < end;
+            if unless_removed(segment.write_back(range, Writeback::Start))? && has_more {
+                self.contents.lock().to_write_back.push((weak, end));
+            }
         }
         Ok(())
     }

@@ -16,6 +16,7 @@ use super::frame::{FrameHeader, RecordLocation};
 use crate::disk::{Disk, DiskFile};
 use crate::flush::FlushPlan;
 use crate::segment::Segment;
+use crate::segment::tail::TailBudget;
 
 /// The size of each of the WAL's two files.
 pub const FILE_BYTES: u64 = 32 << 20;
@@ -40,6 +41,7 @@ pub struct Wal {
     pub(super) zeroing: [Mutex<(), order::WalZeroing>; 2],
     /// Held only briefly.
     pub(super) contents: Mutex<Contents, order::WalSegments>,
+    tails: Arc<TailBudget>,
     has_full_file: AtomicBool,
     has_ended: AtomicBool,
     is_paused: AtomicBool,
@@ -86,10 +88,18 @@ impl Wal {
             }),
             zeroing: Default::default(),
             contents: Mutex::new(contents),
+            tails: TailBudget::new(flaws),
             has_full_file: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
         })
+    }
+
+    /// Returns the budget for [`Log::buffer_appends`](crate::Log::buffer_appends).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn tails(&self) -> &Arc<TailBudget> {
+        &self.tails
     }
 
     /// Pauses or resumes the WAL. A paused WAL accepts no frames.
