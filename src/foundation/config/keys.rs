@@ -25,9 +25,9 @@ const fn key(
     Key { section, name, set }
 }
 
-/// A cap on the number of keys, to keep the configuration manageable: 72 general keys, 45
+/// A cap on the number of keys, to keep the configuration manageable: 73 general keys, 45
 /// security keys and 17 keys for the object store.
-const KEYS_MAX: usize = 72 + 45 + 17;
+const KEYS_MAX: usize = 73 + 45 + 17;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// The largest possible request frame, whose length field is a signed 32-bit integer.
@@ -76,6 +76,10 @@ pub(crate) const KEYS: &[Key] = &[
     key("broker", "read_threads", |c, v| {
         v.number(0, DISK_THREADS_MAX)
             .map(|n| c.broker.read_threads = n)
+    }),
+    key("broker", "write_latency_budget_ms", |c, v| {
+        v.number(0, 60_000)
+            .map(|n| c.broker.write_latency_budget_ms = n)
     }),
     key("kafka", "listen", |c, v| {
         v.address().map(|address| c.kafka.listen = address)

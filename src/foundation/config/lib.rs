@@ -121,6 +121,8 @@ pub struct Broker {
     /// The maximum number of concurrent disk reads for clients. 0 means one per worker thread, and at
     /// least 4.
     pub read_threads: u16,
+    /// How long a write may wait for the disk before consumers that read from disk are slowed down.
+    pub write_latency_budget_ms: u32,
 }
 
 /// The point at which a write is acknowledged.
@@ -432,6 +434,7 @@ impl Default for Broker {
             raft_shards: 0,
             sync_threads: 0,
             read_threads: 0,
+            write_latency_budget_ms: 20,
         }
     }
 }

@@ -61,6 +61,7 @@ set_aside_seconds = 20
 raft_shards = 21
 sync_threads = 41
 read_threads = 42
+write_latency_budget_ms = 43
 [kafka]
 listen = "0.0.0.0:9093"
 advertise = "broker.example.com:0"
@@ -217,6 +218,7 @@ fn every_key_can_be_set() {
     assert_eq!(config.broker.raft_shards, 21);
     assert_eq!(config.broker.sync_threads, 41);
     assert_eq!(config.broker.read_threads, 42);
+    assert_eq!(config.broker.write_latency_budget_ms, 43);
     assert_eq!(
         config.kafka.advertised(9093),
         HostPort::new("broker.example.com", 9093)

@@ -95,6 +95,8 @@ impl BrokerComponents {
         let flusher = start_flusher(env, tuning, &home, &metrics, random.random())
             .await?
             .watch(&journal);
+        let budget = config.broker.write_latency_budget_ms;
+        flusher.set_latency_budget(std::time::Duration::from_millis(budget.into()));
         let (tasks, seed) = (Arc::<Tasks>::default(), random.random());
         let had_long_leases = port.is_some() && long_leases::were_granted(&env.disk).await?;
         let inherited = match port {

@@ -1,4 +1,5 @@
-//! Limits the rate of consumers' reads from disk while they delay syncs (decision 18).
+//! Limits the rate of consumers' reads from disk while they push producers over their latency budget
+//! (decision 18).
 
 use tokio::time::Duration;
 
@@ -14,13 +15,22 @@ const WRITE_RATE_FACTOR: u64 = 4;
 const DELAY_MIN: Duration = Duration::from_micros(200);
 /// Reads are not scheduled further ahead, however many consumers there are.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// After `n` windows within the budget, the limit grows by `n` such parts. It thus takes seconds to
+/// return to the rate that stalled the disk, and little longer to forget a stall with another cause.
+const GROWTH_PART: u64 = 512;
+/// A limit ends after this many windows in which consumers used less than half of it.
+const UNUSED_WINDOWS_MAX: u32 = 8;
 
 #[derive(Debug, Default)]
 pub(crate) struct ColdReads {
+    /// How long a write may wait for the disk.
+    pub(crate) budget: Duration,
+    calm_windows: u64,
+    unused_windows: u32,
     window: Window,
     /// The mean duration of a sync while reads are near their lowest limit or below it.
     usual_sync: Option<Duration>,
-    /// In bytes per second. `None` without live traffic.
+    /// In bytes per second. `None` unless reads have delayed live traffic.
     limit: Option<u64>,
     next_read: Duration,
 }
@@ -30,6 +40,9 @@ struct Window {
     start: Duration,
     syncs: u32,
     sync_time: Duration,
+    /// The sum of the syncs' squared seconds.
+    sync_squares: f64,
+    longest_sync: Duration,
     written_bytes: u64,
     read_bytes: u64,
 }
@@ -38,6 +51,8 @@ impl ColdReads {
     pub(crate) fn synced(&mut self, now: Duration, took: Duration, bytes: u64) {
         self.window.syncs += 1;
         self.window.sync_time += took;
+        self.window.sync_squares += took.as_secs_f64().powi(2);
+        self.window.longest_sync = self.window.longest_sync.max(took);
         self.window.written_bytes += bytes;
         self.adjust(now);
     }
@@ -72,20 +87,34 @@ impl ColdReads {
         let millis = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
         let rate = |bytes: u64| bytes.saturating_mul(1000) / millis;
         let lowest = RATE_MIN.max(rate(window.written_bytes) * WRITE_RATE_FACTOR);
-        let (read_rate, mean) = (rate(window.read_bytes), window.sync_time / window.syncs);
+        // Reads are counted when they are scheduled, which can be ahead of the limit.
+        let read_rate = rate(window.read_bytes).min(self.limit.unwrap_or(u64::MAX));
+        // More writes arrive during a long sync, so each sync is weighted by its duration.
+        let mean = window.sync_squares / window.sync_time.as_secs_f64();
+        let mean = Duration::try_from_secs_f64(mean).unwrap_or_default();
         let usual = self.usual_sync.get_or_insert(mean);
         // A delay that remains at the lowest limit has another cause.
         if read_rate <= lowest + lowest / 4 || mean < *usual {
             *usual = (*usual * 7 + mean) / 8;
         }
 
-        let limit = match self.limit {
-            _ if mean > *usual + DELAY_MIN.max(*usual / 2) => read_rate / 2,
+        // A write waits for the sync in progress, and then for its own.
+        let is_late = window.longest_sync + mean > self.budget;
+        if is_late && mean > *usual + DELAY_MIN.max(*usual / 2) {
+            (self.limit, self.calm_windows) = (Some(lowest.max(read_rate / 4 * 3)), 0);
+        } else if let Some(limit) = self.limit {
             // An unused limit says nothing about what the disk can take.
-            Some(limit) => (limit + limit / 8).min(read_rate * 2),
-            None => read_rate,
-        };
-        self.limit = Some(limit.max(lowest));
+            if read_rate < limit / 2 {
+                self.unused_windows += 1;
+                self.limit
+                    .take_if(|_| self.unused_windows >= UNUSED_WINDOWS_MAX);
+                return;
+            }
+            self.calm_windows += 1;
+            let growth = (limit / GROWTH_PART).saturating_mul(self.calm_windows);
+            self.limit = Some(limit.saturating_add(growth).max(lowest));
+        }
+        self.unused_windows = 0;
     }
 }
 
@@ -95,11 +124,19 @@ mod tests {
 
     const STEP: Duration = Duration::from_millis(1);
     const SYNC: Duration = Duration::from_micros(500);
+    const STALL: Duration = Duration::from_millis(30);
+
+    fn policy() -> ColdReads {
+        ColdReads {
+            budget: Duration::from_millis(20),
+            ..ColdReads::default()
+        }
+    }
 
     /// Returns the MiB per second of a consumer that could read 1,000, after it has run for 20 s.
     /// `sync` gets the MiB of the last 100 ms, and returns the duration and bytes of a sync, if any.
     fn drain(sync: impl Fn(usize) -> Option<(Duration, u64)>) -> usize {
-        let (mut policy, mut reads) = (ColdReads::default(), Vec::new());
+        let (mut policy, mut reads) = (policy(), Vec::new());
         let since = |reads: &[Duration], time| reads.len() - reads.partition_point(|at| *at < time);
         for now in (100..35_000).map(|step| STEP * step) {
             if let Some((took, bytes)) = sync(since(&reads, now - STEP * 100)) {
@@ -119,8 +156,14 @@ mod tests {
     }
 
     #[test]
-    fn reads_stay_below_the_rate_at_which_syncs_stall() {
+    fn reads_that_delay_syncs_within_the_budget_are_not_limited() {
         let rate = drain(|recent| Some((if recent > 20 { SYNC * 10 } else { SYNC }, 1000)));
+        assert_eq!(rate, 1000);
+    }
+
+    #[test]
+    fn reads_stay_below_the_rate_at_which_syncs_stall() {
+        let rate = drain(|recent| Some((if recent > 20 { STALL } else { SYNC }, 1000)));
         assert!((100..200).contains(&rate), "{rate}");
     }
 
@@ -131,16 +174,27 @@ mod tests {
     }
 
     #[test]
+    fn a_rare_stall_among_fast_syncs_limits_reads() {
+        let syncs = std::cell::Cell::new(0_u32);
+        let rate = drain(|recent| {
+            let is_stalled = syncs.replace(syncs.get() + 1).is_multiple_of(200) && recent > 20;
+            Some((if is_stalled { STALL } else { SYNC }, 1000))
+        });
+        assert!(rate < 250, "{rate}");
+    }
+
+    #[test]
     fn a_delay_that_fewer_reads_do_not_cure_becomes_the_usual_one() {
-        let rate = drain(|recent| Some((if recent > 0 { SYNC * 10 } else { SYNC }, 1000)));
+        let rate = drain(|recent| Some((if recent > 0 { STALL } else { SYNC }, 1000)));
         assert_eq!(rate, 1000);
     }
 
     #[test]
     fn the_first_read_does_not_wait_and_no_read_waits_long() {
-        let mut policy = ColdReads::default();
+        let mut policy = policy();
         (0..=250).for_each(|step| policy.synced(STEP * step, SYNC, 1000));
-        let pauses = [(); 100].map(|()| policy.pause_before(WINDOW, 1 << 20));
+        (251..=500).for_each(|step| policy.synced(STEP * step, STALL, 1000));
+        let pauses = [(); 100].map(|()| policy.pause_before(WINDOW * 2, 1 << 20));
         assert_eq!((pauses[0], pauses[99]), (Duration::ZERO, PAUSE_MAX));
     }
 }

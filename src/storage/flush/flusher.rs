@@ -191,6 +191,13 @@ impl Flusher {
         self.pacer.now()
     }
 
+    /// Sets how long a write may wait for the disk before consumers' reads are slowed down. Without
+    /// this call, they yield to any delay.
+    #[doc(hidden)]
+    pub fn set_latency_budget(&self, budget: Duration) {
+        self.pacer.set_latency_budget(budget);
+    }
+
     /// Announces a consumer's read of `bytes` from disk, and returns how long it should wait so as
     /// not to delay syncs.
     #[must_use]

@@ -134,6 +134,10 @@ impl Pacer {
         (outcome, took)
     }
 
+    pub(crate) fn set_latency_budget(&self, budget: Duration) {
+        self.cold_reads.lock().budget = budget;
+    }
+
     pub(crate) fn pause_before_read(&self, bytes: u64) -> Duration {
         let now = self.now();
         self.cold_reads.lock().pause_before(now, bytes)
