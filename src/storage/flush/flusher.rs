@@ -16,7 +16,7 @@
 //! Callers must await [`Flusher::end`] before removing or reopening a log's files. Otherwise a
 //! flush could find the files missing and treat that as a disk failure.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -29,6 +29,7 @@ use ottla_log::journal::Journal;
 use ottla_log::wal::Wal;
 use ottla_log::{Log, SMALL_FLUSH_BYTES};
 use ottla_metrics::Metrics;
+use smallvec::SmallVec;
 use tokio::sync::oneshot;
 use tokio::time::Duration;
 
@@ -280,7 +281,7 @@ enum FlushCoverage {
 }
 
 /// Appends that are waiting for a sync, each with the index of its last entry.
-type Waiting = VecDeque<(RaftIndex, FlushCallback)>;
+type Waiting = SmallVec<[(RaftIndex, FlushCallback); 2]>;
 
 #[derive(Default)]
 struct FlushQueue {
@@ -417,7 +418,7 @@ impl LogFlusher {
         let overtakes = queue.awaited || !queue.pending.is_empty();
         let is_full = queue.dirty_records >= self.flush_records.load(Ordering::Relaxed);
         if must_sync || overtakes || is_full {
-            queue.pending.push_back((last, done));
+            queue.pending.push((last, done));
             return self.start(queue);
         }
 
@@ -472,7 +473,7 @@ impl LogFlusher {
             }
             queue
                 .pending
-                .push_back((last, Box::new(move |outcome| drop(tell.send(outcome)))));
+                .push((last, Box::new(move |outcome| drop(tell.send(outcome)))));
             self.start(queue);
         }
         told.await.unwrap_or_else(|_| Err(ended()))
@@ -533,20 +534,25 @@ impl LogFlusher {
             return;
         }
         queue.running = true;
+        let bytes = queue.dirty_bytes;
         drop(queue);
-        self.schedule();
+        self.schedule_for(bytes);
     }
 
-    /// Returns the write-ahead log's queue if the next flush is small enough to use it.
-    fn queue_if_small(&self) -> Option<&Arc<SmallFlushes<Self>>> {
-        self.small_flushes()
-            .filter(|_| self.lock().dirty_bytes <= SMALL_FLUSH_BYTES)
+    /// Returns the write-ahead log's queue if a flush of `bytes` is small enough to use it.
+    fn queue_if_small(&self, bytes: u64) -> Option<&Arc<SmallFlushes<Self>>> {
+        self.small_flushes().filter(|_| bytes <= SMALL_FLUSH_BYTES)
     }
 
     /// Queues the next flush. The caller must have set `running`.
     fn schedule(self: &Arc<Self>) {
+        let bytes = self.lock().dirty_bytes;
+        self.schedule_for(bytes);
+    }
+
+    fn schedule_for(self: &Arc<Self>, bytes: u64) {
         let this = Arc::clone(self);
-        match self.queue_if_small() {
+        match self.queue_if_small(bytes) {
             Some(small) => small.push(this),
             None => self
                 .flusher
@@ -560,7 +566,7 @@ impl LogFlusher {
             if !self.begin().is_some_and(|flush| self.sync(flush)) {
                 return;
             }
-            if self.queue_if_small().is_some() {
+            if self.queue_if_small(self.lock().dirty_bytes).is_some() {
                 break;
             }
         }
@@ -629,7 +635,7 @@ impl LogFlusher {
             for (index, done) in captured {
                 match is_covered(index) {
                     true => done(Ok(())),
-                    false => late.push_back((index, done)),
+                    false => late.push((index, done)),
                 }
             }
         });
@@ -638,9 +644,9 @@ impl LogFlusher {
             let mut queue = self.lock();
             if !queue.ended {
                 (queue.flushing, queue.awaited) = (false, false);
-                late.into_iter()
-                    .rev()
-                    .for_each(|waiting| queue.pending.push_front(waiting));
+                if !late.is_empty() {
+                    queue.pending.insert_many(0, late);
+                }
                 queue.running = queue.wanted || !queue.pending.is_empty();
                 return queue.running;
             }

@@ -65,6 +65,8 @@ struct Queue<L> {
     logs: VecDeque<Arc<L>>,
     /// Set while the job is queued or running.
     running: bool,
+    /// The thread whose round will start the job.
+    scheduled_by: Option<usize>,
     gap: FrameGap,
 }
 
@@ -79,6 +81,7 @@ impl<L: DirtyLog> SmallFlushes<L> {
         let queue = Mutex::new(Queue {
             logs: VecDeque::new(),
             running: false,
+            scheduled_by: None,
             gap: FrameGap::default(),
         });
         let this = Arc::new(Self {
@@ -101,7 +104,8 @@ impl<L: DirtyLog> SmallFlushes<L> {
     pub(super) fn push(self: &Arc<Self>, log: Arc<L>) {
         let mut queue = self.queue.lock();
         queue.logs.push_back(log);
-        if !queue.running {
+        let me = round::thread_key();
+        if !queue.running && queue.scheduled_by.replace(me) != Some(me) {
             drop(queue);
             let this = Arc::clone(self);
             round::at_end(move || this.start());
@@ -112,6 +116,7 @@ impl<L: DirtyLog> SmallFlushes<L> {
     /// one thread does not delay the logs of another.
     fn start(self: &Arc<Self>) {
         let mut queue = self.queue.lock();
+        queue.scheduled_by = None;
         if !queue.logs.is_empty() && !std::mem::replace(&mut queue.running, true) {
             drop(queue);
             self.offload(Self::run);
@@ -139,11 +144,15 @@ impl<L: DirtyLog> SmallFlushes<L> {
 
     /// Flushes the queued logs. Returns the earliest start of the next frame, if it has to wait.
     fn write_frame(&self) -> Option<Duration> {
-        let queued = self.queue.lock().logs.len();
-        let (mut flushes, mut bytes) = (Vec::with_capacity(queued), 0);
+        let mut logs = VecDeque::new();
+        let (mut flushes, mut bytes) = (Vec::new(), 0);
         let bytes_max = self.wal.file_bytes() / FRAME_PART;
         while bytes <= bytes_max {
-            let Some(log) = self.queue.lock().logs.pop_front() else {
+            if logs.is_empty() {
+                logs.extend(self.queue.lock().logs.drain(..));
+                flushes.reserve(logs.len());
+            }
+            let Some(log) = logs.pop_front() else {
                 break;
             };
             match log.begin() {
@@ -154,6 +163,11 @@ impl<L: DirtyLog> SmallFlushes<L> {
                 Some(flush) => log.sync_alone(flush),
                 None => {}
             }
+        }
+        if !logs.is_empty() {
+            let queued = &mut self.queue.lock().logs;
+            logs.append(queued);
+            *queued = logs;
         }
         if !is_frame_cheaper(flushes.len(), bytes) {
             flushes

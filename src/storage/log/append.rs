@@ -16,13 +16,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_base::ids::{RaftIndex, Term, Timestamp};
+use smallvec::SmallVec;
 
 use crate::disk::{DiskFile, Space};
 use crate::entry::{NewEntry, SegmentPoint, StampedEntry};
 use crate::error::LogError;
 use crate::index::NO_TIMESTAMP;
 use crate::name::SegmentName;
-use crate::partition_log::{Log, LogAppendInfo, Writer};
+use crate::partition_log::{Log, LogAppendInfo, SharedLogState, Writer};
 use crate::segment::Segment;
 
 /// Preallocated space at the end of a log that record batches must not use. It is kept for
@@ -42,6 +43,9 @@ const SMALL_GROWTH_BYTES: u64 = 4 << 10;
 /// The maximum number of entries in one write.
 const WRITE_MAX: usize = 256;
 
+/// Most appends have one entry.
+type Stamped = SmallVec<[StampedEntry; 1]>;
+
 impl Log {
     /// Appends entries to the log. They are readable on return, but durable only after a flush. The
     /// very first entry of a log may have any index (openraft uses 0).
@@ -59,7 +63,8 @@ impl Log {
         assert!(!entries.is_empty(), "an append has at least one entry");
         let mut writer = self.writer();
         self.check_writable(&writer)?;
-        let stamped = self.stamp(entries)?;
+        let mut stamped = Stamped::new();
+        stamp(&self.shared(), entries, &mut stamped)?;
         self.append_stamped(&mut writer, &stamped)
     }
 
@@ -71,40 +76,50 @@ impl Log {
     /// Returns the same errors as [`Log::append`].
     pub fn try_append(&self, entries: &[NewEntry]) -> Option<Result<LogAppendInfo, LogError>> {
         let mut writer = self.writer_if_free()?;
-        match self
-            .check_writable(&writer)
-            .and_then(|()| self.stamp(entries))
-        {
-            Ok(stamped) if self.fits_without_roll(&writer, &stamped) => {
-                Some(self.append_stamped(&mut writer, &stamped))
-            }
-            Ok(_) => None,
-            Err(error) => Some(Err(error)),
+        if let Err(error) = self.check_writable(&writer) {
+            return Some(Err(error));
         }
+        let mut stamped = Stamped::new();
+        let (active, budget) = {
+            let shared = self.shared();
+            if let Err(error) = stamp(&shared, entries, &mut stamped) {
+                return Some(Err(error));
+            }
+            let active = shared.segments.last().filter(|_| shared.has_active)?;
+            (Arc::clone(active), shared.tails.clone())
+        };
+        let end = self.end_if_fitting(&writer, &active, &stamped)?;
+        if !(1..=WRITE_MAX).contains(&stamped.len()) {
+            return Some(self.append_stamped(&mut writer, &stamped));
+        }
+        let written = active.file.append(end, &stamped, budget.as_ref());
+        Some(match written {
+            Ok(()) => Ok(self.publish(&active, &stamped)),
+            Err(error) => Err(self.stop(error)),
+        })
     }
 
-    /// Returns whether all entries fit into the active segment's preallocated space without causing
-    /// a roll.
-    fn fits_without_roll(&self, writer: &Writer, entries: &[StampedEntry]) -> bool {
-        let Some(active) = self.active() else {
-            return false;
-        };
-        let (mut since, mut left) = {
+    /// Returns the end of the active segment, if all entries fit into its preallocated space without
+    /// causing a roll.
+    fn end_if_fitting(
+        &self,
+        writer: &Writer,
+        active: &Segment,
+        entries: &[StampedEntry],
+    ) -> Option<u64> {
+        let (mut since, end, limit) = {
             let state = active.lock();
-            (
-                state.first_batch_time(),
-                state
-                    .allocated
-                    .min(state.limit)
-                    .saturating_sub(state.end.pos),
-            )
+            let limit = state.allocated.min(state.limit);
+            (state.first_batch_time(), state.end.pos, limit)
         };
+        let mut left = limit.saturating_sub(end);
         let span_ms = writer.config.span_ms(self.id, active.name);
-        entries.iter().all(|entry| {
+        let fits = entries.iter().all(|entry| {
             let stays = !exceeds_time_span(since, span_ms, entry) && entry.size() <= left;
             (since, left) = (since.or(time_of(entry)), left.saturating_sub(entry.size()));
             stays
-        })
+        });
+        fits.then_some(end)
     }
 
     fn append_stamped(
@@ -202,7 +217,9 @@ impl Log {
     /// [`Log::reserve`] is not needed. Does not block.
     #[must_use]
     pub fn has_reserved(&self, bytes: u64) -> bool {
-        let Some(active) = self.active().filter(|_| self.check_not_failed().is_ok()) else {
+        let shared = self.shared();
+        let is_usable = shared.has_active && self.check_not_failed().is_ok();
+        let Some(active) = shared.segments.last().filter(|_| is_usable) else {
             return false;
         };
         let mut state = active.lock();
@@ -327,47 +344,6 @@ impl Log {
         Ok(())
     }
 
-    fn stamp(&self, entries: &[NewEntry]) -> Result<Vec<StampedEntry>, LogError> {
-        let (mut next, mut last_term, mut offset) = {
-            let shared = self.shared();
-            (shared.next_index(), shared.last_term(), shared.next_offset)
-        };
-
-        let mut stamped = Vec::with_capacity(entries.len());
-        for entry in entries {
-            let expected = next.unwrap_or(entry.id.index);
-            if entry.id.index != expected {
-                return Err(LogError::Gap {
-                    expected,
-                    found: entry.id,
-                });
-            }
-            if entry.id.term < last_term {
-                return Err(LogError::TermFalls {
-                    last: last_term,
-                    found: entry.id,
-                });
-            }
-            if entry.id.term > Term::MAX {
-                return Err(LogError::NotABatch(entry.id));
-            }
-
-            let one = StampedEntry::new(entry, offset).ok_or(LogError::NotABatch(entry.id))?;
-            let at = SegmentPoint {
-                pos: 0,
-                index: expected,
-                offset,
-            };
-            offset = at
-                .step(&one.header, u64::MAX)
-                .map_err(|_| LogError::OffsetsUsedUp)?
-                .offset;
-            (next, last_term) = (Some(expected.next()), entry.id.term);
-            stamped.push(one);
-        }
-        Ok(stamped)
-    }
-
     /// Returns the segment to append `entry` to: the active segment if the entry fits, otherwise a
     /// new one.
     fn segment_for(
@@ -482,7 +458,7 @@ impl Log {
     }
 
     /// Makes written entries visible to readers.
-    fn publish(&self, segment: &Arc<Segment>, entries: &[StampedEntry]) {
+    fn publish(&self, segment: &Arc<Segment>, entries: &[StampedEntry]) -> LogAppendInfo {
         let mut guard = self.shared_mut();
         let shared = &mut *guard;
         let mut state = segment.lock();
@@ -502,7 +478,12 @@ impl Log {
             shared.recent.push(segment, entry, at, next);
         });
         shared.next_offset = state.end.offset;
-        shared.last = entries.last().map(|entry| entry.id);
+        let last = entries.last().expect("an append has an entry").id;
+        shared.last = Some(last);
+        LogAppendInfo {
+            last,
+            next_offset: shared.next_offset,
+        }
     }
 
     pub(super) fn stop(&self, error: io::Error) -> LogError {
@@ -516,6 +497,49 @@ impl Log {
         }
         error
     }
+}
+
+/// Checks that `entries` continue the log, and assigns their offsets.
+fn stamp(
+    shared: &SharedLogState,
+    entries: &[NewEntry],
+    stamped: &mut Stamped,
+) -> Result<(), LogError> {
+    let (mut next, mut last_term) = (shared.next_index(), shared.last_term());
+    let mut offset = shared.next_offset;
+    stamped.reserve(entries.len());
+    for entry in entries {
+        let expected = next.unwrap_or(entry.id.index);
+        if entry.id.index != expected {
+            return Err(LogError::Gap {
+                expected,
+                found: entry.id,
+            });
+        }
+        if entry.id.term < last_term {
+            return Err(LogError::TermFalls {
+                last: last_term,
+                found: entry.id,
+            });
+        }
+        if entry.id.term > Term::MAX {
+            return Err(LogError::NotABatch(entry.id));
+        }
+
+        let one = StampedEntry::new(entry, offset).ok_or(LogError::NotABatch(entry.id))?;
+        let at = SegmentPoint {
+            pos: 0,
+            index: expected,
+            offset,
+        };
+        offset = at
+            .step(&one.header, u64::MAX)
+            .map_err(|_| LogError::OffsetsUsedUp)?
+            .offset;
+        (next, last_term) = (Some(expected.next()), entry.id.term);
+        stamped.push(one);
+    }
+    Ok(())
 }
 
 /// Returns how much of a disk's free space record batches may use.

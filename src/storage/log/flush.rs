@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_base::flaws::Flaws;
 use ottla_base::ids::{LogId, PartitionId};
+use smallvec::SmallVec;
 
 use crate::checkpoint::{FilePosition, FlushedPoint};
 use crate::disk::{Disk, DiskFile, Writeback};
@@ -37,7 +38,7 @@ pub struct FlushPlan {
     pub(super) copy: Option<(Arc<Segment>, Vec<u8>)>,
     truncations: u64,
     /// The segments to sync, oldest first, each with the position up to which the flush covers it.
-    files: Vec<(Arc<Segment>, u64)>,
+    files: SmallVec<[(Arc<Segment>, u64); 1]>,
     names: u64,
     /// The directory to sync, if it contains new files.
     dir: Option<(Arc<dyn Disk>, String)>,
@@ -150,11 +151,11 @@ impl Log {
             segment: segment.name,
             position,
         };
-        let files = shared
-            .dirty
-            .iter()
-            .map(|segment| (Arc::clone(segment), segment.lock().end.pos))
-            .collect();
+        let end_of = |it: &Arc<Segment>| match Arc::ptr_eq(it, segment) {
+            true => position,
+            false => it.lock().end.pos,
+        };
+        let files = (shared.dirty.iter().map(|it| (Arc::clone(it), end_of(it)))).collect();
         let new_names = shared.files_created > shared.files_created_synced;
         Some(FlushPlan {
             partition: self.id,
@@ -207,10 +208,12 @@ impl Log {
                 segment.set_synced(*bytes);
             }
         }
-        shared.dirty.retain(|segment| {
-            let state = segment.lock();
-            state.synced < state.end.pos
-        });
+        if !plan.files.is_empty() {
+            shared.dirty.retain(|segment| {
+                let state = segment.lock();
+                state.synced < state.end.pos
+            });
+        }
         shared.files_created_synced = shared.files_created_synced.max(plan.names);
 
         if shared
