@@ -7,6 +7,7 @@ use openraft::entry::RaftPayload;
 use ottla_base::ids::{LogId, Offset, ReplicaId};
 use ottla_log::entry::{EntryBody, EntrySummary, NewEntry, RaftEntryKind, StoredEntry};
 use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
+use smallvec::SmallVec;
 
 use crate::types::{
     Command, ConditionalPayload, RaftEntry, decode_membership, encode_membership, log_id,
@@ -143,7 +144,7 @@ pub(super) fn stored_entry(stored: StoredEntry) -> io::Result<RaftEntry> {
 
 /// Entries that are ready to be appended to a log.
 pub(super) struct PreparedAppend {
-    pub(super) entries: Vec<NewEntry>,
+    pub(super) entries: SmallVec<[NewEntry; 1]>,
     pub(super) records: u64,
     pub(super) bytes: u64,
     /// Whether the entries must be synced even with page-cache durability.
@@ -159,7 +160,7 @@ pub(super) fn prepare_append(
 ) -> io::Result<PreparedAppend> {
     let entries = entries.into_iter();
     let mut append = PreparedAppend {
-        entries: Vec::with_capacity(entries.size_hint().0),
+        entries: SmallVec::with_capacity(entries.size_hint().0),
         records: 0,
         bytes: 0,
         must_sync: false,

@@ -29,6 +29,7 @@ use ottla_log::entry::{NewEntry, StoredEntry};
 use ottla_log::journal::Journal;
 use ottla_log::{Checkpoint, Log, LogError};
 use ottla_net::BoxFuture;
+use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use crate::applier::decode_stored_membership;
@@ -839,7 +840,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries: Vec<RaftEntry> = entries.into_iter().collect();
+        let entries: SmallVec<[RaftEntry; 1]> = entries.into_iter().collect();
         if let Some(known) = self.direct.before_append(&entries)? {
             let done = self.report_flush(callback, None);
             self.flusher

@@ -122,6 +122,7 @@ fn progress_in_term(replica: &Replica, term: Option<Term>) -> ReplicaProgress {
 async fn with_reserved_space<T>(
     replica: &Replica,
     what: Purpose,
+    mut has_room: bool,
     mut step: impl FnMut(bool) -> Result<T, MissingPrecondition>,
 ) -> Result<T, SubmitError> {
     // Appends would disturb the election of a successor. This is not part of `progress`, which runs
@@ -131,7 +132,6 @@ async fn with_reserved_space<T>(
         return Err(SubmitError::NotLeader);
     }
 
-    let mut has_room = false;
     loop {
         match step(has_room) {
             Ok(taken) => return Ok(taken),
@@ -183,7 +183,10 @@ async fn propose_batch(
     };
     let step =
         |has_room| shared.admit_batch(&header, admission, has_room, unseen, machine, progress);
-    match with_reserved_space(replica, purpose, step).await {
+    // Only this task adds bytes in flight. Checking first saves deciding on the batch twice.
+    let bytes = shared.leader.lock().in_flight_bytes() + batch.len() as u64;
+    let has_room = replica.log().has_reserved(bytes) && !replica.has_full_followers();
+    match with_reserved_space(replica, purpose, has_room, step).await {
         Err(error) => {
             shared.leader.lock().expect_retry(&header);
             done(Err(error));
@@ -300,7 +303,7 @@ async fn propose_command(
     let bytes = u64::try_from(HEADER_BYTES + body.len()).expect("a length fits");
     let progress = || progress_in_term(replica, term);
     let step = |has_room| shared.admit_command(bytes, has_room, progress);
-    let (term, place) = match with_reserved_space(replica, purpose, step).await {
+    let (term, place) = match with_reserved_space(replica, purpose, false, step).await {
         Ok(taken) => taken,
         Err(error) => return done(Err(error)),
     };
@@ -353,7 +356,7 @@ async fn propose_mirrored(
     let step = |has_room| {
         proposals.admit_mirrored(request, has_room, replica.machine(), || progress(replica))
     };
-    let place = match with_reserved_space(replica, purpose, step).await {
+    let place = match with_reserved_space(replica, purpose, false, step).await {
         Ok(place) => place,
         Err(error) => return drop(done.send(Err(error))),
     };
