@@ -192,6 +192,45 @@ async fn acknowledged_records_survive_repeated_leader_failovers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_leader_finds_the_end_of_a_followers_log_without_reading_old_entries() {
+    const RECORDS: i64 = 1000;
+    const RECORD_BYTES: u64 = 8 << 10;
+    let record = "x".repeat(RECORD_BYTES.try_into().unwrap());
+    for lag in [0, 1, 10] {
+        let mut cluster = Cluster::start(3, 3).await;
+        let term = cluster.elect(1).await;
+        for offset in 0..RECORDS {
+            if offset == RECORDS - lag {
+                all_have(&cluster, &[3], offset).await;
+                cluster.kill(3).await;
+            }
+            cluster.propose(1, term, &record).await.unwrap();
+        }
+        all_have(&cluster, &[2], RECORDS).await;
+
+        let disk = cluster.nodes[&2].disk.clone();
+        let before = disk.counters().bytes_read;
+        let entries_read = || (disk.counters().bytes_read - before) / RECORD_BYTES;
+        cluster.kill(1).await;
+        if lag > 0 {
+            cluster.boot(3).await;
+        }
+        let term = cluster.elect(2).await;
+        produce(&cluster, 2, term, RECORDS..RECORDS + 1).await;
+        assert!(lag > 0 || entries_read() == 0, "{}", entries_read());
+        cluster.boot(1).await;
+        cluster.group(2).heartbeat().await;
+        all_have(&cluster, &[1, 2, 3], RECORDS + 1).await;
+
+        // Each follower that lags costs one read of up to 1 MiB.
+        let read = entries_read();
+        assert!(read < 300, "read {read} entries for a lag of {lag}");
+        assert_eq!(cluster.entries(1), cluster.entries(2));
+        assert_eq!(cluster.entries(3), cluster.entries(2));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_isolated_leader_acknowledges_nothing_and_rejoins_as_a_follower() {
     let cluster = Cluster::start(3, 3).await;
     let old = cluster.elect(1).await;

@@ -41,7 +41,7 @@ use crate::entries::{
 };
 use crate::node::Node;
 use crate::settings::ENTRIES_PER_REQUEST;
-use crate::transport::read_budget;
+use crate::transport::{probe, read_budget};
 use crate::types::{
     RaftEntry, RaftLogId, RaftMembership, RaftStoredMembership, RaftVote, TypeConfig, decode_vote,
     encode_vote, log_id, raft_log_id,
@@ -699,6 +699,9 @@ impl RaftLogReader<TypeConfig> for LogStore {
         start: u64,
         end: u64,
     ) -> Result<Vec<RaftEntry>, io::Error> {
+        if probe::withholds(&self.log, start) {
+            return Ok(Vec::new());
+        }
         let range = RaftIndex(start)..RaftIndex(end.min(start + ENTRIES_PER_REQUEST));
         let stored = match self
             .log

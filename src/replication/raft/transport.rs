@@ -25,6 +25,7 @@
 //! - `framed`, `frames` and `outbox`: a framed connection, its encoding and its write queue.
 //! - `heartbeats`: decides which of openraft's heartbeats get a local response instead of being
 //!   sent to the follower.
+//! - `probe`: finds where a follower's log matches that of a new leader.
 //! - [`service`]: the server side, which dispatches messages to the open local replicas
 //!   ([`Groups`]).
 //! - `lending`: copies log entries to a replica whose own are corrupt. `cleaned` does the same for
@@ -57,6 +58,7 @@ pub mod link;
 pub mod offsets;
 mod outbox;
 pub mod peers;
+pub(crate) mod probe;
 pub(crate) mod read_budget;
 #[cfg(test)]
 mod reading_tests;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -34,7 +34,7 @@ use super::proto::vote_request::Kind;
 use super::route::Route;
 use super::session::{self, Answer};
 use super::wire::{self, Malformed, Target};
-use super::{CHUNK_BYTES, proto};
+use super::{CHUNK_BYTES, probe, proto};
 use crate::commit_wakeups::CommitWakeups;
 use crate::types::{RaftLogId, TypeConfig, encode_vote};
 
@@ -130,6 +130,7 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
                 replica,
             },
             is_refused: Arc::default(),
+            is_probed: Arc::default(),
             known: Some(Arc::clone(&self.known)),
             heartbeats: None,
             commits: Arc::clone(self.commits.lock().entry(replica.broker).or_default()),
@@ -166,6 +167,8 @@ pub struct Peer {
     target: Target,
     /// Whether the last request to the replica failed or was rejected.
     is_refused: Arc<AtomicBool>,
+    /// Whether the first probe is over.
+    is_probed: Arc<AtomicBool>,
     /// `None` for the heartbeat client, because heartbeat responses renew the leader's lease.
     known: Option<Arc<Known>>,
     /// Set only for the client that sends heartbeats.
@@ -356,13 +359,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 
         // A local response does not consume a request from `input`, so no entries are read and the
         // lease is not renewed.
-        let answers = match self
-            .known
-            .take()
-            .and_then(|known| known.lock().remove(&self.target.replica))
-        {
-            Some(held) => Box::pin(stream::iter([Ok(Ok(Some(held)))])),
-            None => session::run(self.route(), input),
+        let held = (self.known.take()).and_then(|it| it.lock().remove(&self.target.replica));
+        let must_probe = self.heartbeats.is_none() && !self.is_probed.load(Ordering::Relaxed);
+        let answers = match (held, self.log.as_ref().filter(|_| must_probe)) {
+            (Some(held), _) => {
+                self.is_probed.store(true, Ordering::Relaxed);
+                Box::pin(stream::iter([Ok(Ok(Some(held)))]))
+            }
+            (None, Some(log)) => probe::run(self.route(), Arc::clone(log), &self.is_probed, input),
+            (None, None) => session::run(self.route(), input),
         };
         futures::future::ready(Ok(answers)).boxed()
     }

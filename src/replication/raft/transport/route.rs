@@ -18,6 +18,7 @@ use crate::types::TypeConfig;
 pub(super) const FAR_BEHIND: u64 = 64;
 
 /// A session's target replica, and the state that determines how the session is throttled.
+#[derive(Clone)]
 pub(super) struct Route {
     pub(super) target: Target,
     pub(super) peers: Arc<Peers>,
