@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
-import mmap
 import os
 import subprocess
 import tempfile
@@ -16,7 +14,6 @@ from .brokers import Broker, ottla_binary
 
 Result = dict
 SYNCED_BLOCK_BYTES, BLOCKS_PER_FILE, FILES_KEPT = 4 << 20, 16, 4
-DIRECT_FILE_BYTES = 1 << 30
 
 
 def run_ottla(*arguments: str) -> str:
@@ -64,23 +61,15 @@ def synced_mb_per_s(directory: Path, writers: int, warmup: float, seconds: float
         return sum(pool.map(write, range(writers))) / writers
 
 
-def direct_mb_per_s(directory: Path, warmup: float, seconds: float) -> float:
-    """Return the MB/s of one writer of large blocks that bypasses the page cache, like `dd oflag=direct`."""
-    os.sync()
-    # Direct writes need an aligned buffer.
-    with tempfile.TemporaryFile(dir=directory) as file, mmap.mmap(-1, SYNCED_BLOCK_BYTES) as block:
-        fcntl.fcntl(file, fcntl.F_SETFL, os.O_DIRECT)
-        block.write(os.urandom(len(block)))
-
-        def write_for(duration: float) -> float:
-            began, written = time.monotonic(), 0
-            while time.monotonic() < began + duration:
-                written += os.pwrite(file.fileno(), block, written % DIRECT_FILE_BYTES)
-            os.fdatasync(file)
-            return written / 1e6 / (time.monotonic() - began)
-
-        write_for(warmup)
-        return write_for(seconds)
+def fio_mb_per_s(directory: Path, warmup: float, seconds: float) -> float:
+    """Return the MB/s of fio, which appends to eight new files and syncs each after every 256 KiB."""
+    with tempfile.TemporaryDirectory(dir=directory) as home:
+        command = ["fio", "--name=append", f"--directory={home}", "--output-format=json", "--group_reporting"]
+        command += ["--rw=write", "--bs=256k", "--fdatasync=1", "--numjobs=8", "--fallocate=none", "--create_on_open=1"]
+        # The files never reach this size, so fio overwrites nothing.
+        command += ["--size=1t", f"--ramp_time={warmup:.0f}", f"--runtime={seconds:.0f}"]
+        report = json.loads(subprocess.check_output(command))
+    return report["jobs"][0]["write"]["bw_bytes"] / 1e6
 
 
 def anonymous_mb(pid: int) -> float:
