@@ -159,6 +159,8 @@ def one_good_copy_is_enough(context: Context) -> None:
         broker = context.ottla(context.home / place)
         broker.start()
         write_all(broker, SMALL_BYTES)
+        # Reading old records makes the broker write them to their segment.
+        read_all(broker, None, SMALL_BYTES)
         broker.kill()
         file, position = flip(broker.wal_files() if place == "wal" else segments(broker.data_dir), IN_WAL, SMALL_BYTES)
         broker.start()

@@ -114,14 +114,13 @@ def require_order(context: Context, broker: Broker, data: Path, size: int) -> No
     found, port = trace_one_produce(broker.pid, broker.bootstrap, context.home / "trace", size)
     held = "/traced-0/" if context.of_kafka else "/topics/"
     written = [call for call in found if str(data) in call.target and call.name in WRITES and call.result >= size]
-    writes = [call for call in written if held in call.target]
+    places = (held, "/wal.") if size == SMALL else (held,)
+    writes = [call for call in written if any(place in call.target for place in places)]
     replies = [call for call in found if call.name in SENDS and f":{port}]" in call.target and call.result > 0]
     assert writes, f"no write of the record was seen among {len(found)} calls"
     assert replies, f"no reply to port {port} was seen among {len(found)} calls"
     write, reply = writes[0], replies[0]
-    copies = [write]
-    if size == SMALL:
-        copies += [call for call in written if "/wal." in call.target and write.began <= call.began <= reply.began]
+    copies = [call for call in writes if call.began <= reply.began]
     syncs = [
         call
         for call in found
