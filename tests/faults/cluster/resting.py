@@ -21,25 +21,22 @@ RETURNS_A_SECOND = 8
 """Leaderships that a broker gives back after the kills. A partition's minute of rest begins after that."""
 
 
-class KillResting(Kill):
-    """kill -9 of a random broker, beside --resting written partitions that rest."""
+class Quiet:
+    """A topic whose partitions are written to so seldom that they hibernate."""
 
-    def __init__(self, cluster: Cluster, settings: Settings) -> None:
-        super().__init__(cluster, settings)
-        self.quiet = settings.resting
+    def __init__(self, cluster: Cluster, partitions: int) -> None:
+        self.cluster, self.partitions = cluster, partitions
         self.written = Ledger()
         self.loads = 0
-        self.at_rest = False
 
-    def start(self) -> None:
-        super().start()
-        took = many.create(self.cluster.bootstrap, QUIET, self.quiet, REPLICAS, "--config", "retention.ms=-1")
-        say(f"{self.quiet} quiet partitions created in {took:.1f} s")
+    def create(self) -> None:
+        took = many.create(self.cluster.bootstrap, QUIET, self.partitions, REPLICAS, "--config", "retention.ms=-1")
+        say(f"{self.partitions} quiet partitions created in {took:.1f} s")
         self.write()
 
     def write(self) -> None:
-        """Write to each quiet partition, as a new producer."""
-        load = Load(self.cluster.bootstrap, QUIET, self.quiet, 1, self.quiet, first=self.loads).start()
+        """Write to each partition, as a new producer."""
+        load = Load(self.cluster.bootstrap, QUIET, self.partitions, 1, self.partitions, first=self.loads).start()
         self.loads += 1
         load.wait_acked(1, many.LED_SECONDS)
         ledger = load.finish(many.LED_SECONDS)
@@ -48,15 +45,39 @@ class KillResting(Kill):
         self.written.offsets |= ledger.offsets
         self.written.acked += ledger.acked
 
-    def round(self, number: int) -> None:
+    def wait_resting(self) -> None:
         brokers = self.cluster.brokers.values()
+        if not many.wait_resting(brokers, self.partitions, many.REST_SECONDS + self.partitions / RETURNS_A_SECOND):
+            raise TimeoutError(f"only {many.resting(brokers)} of {self.partitions} replicas a broker rest")
+
+    def is_whole(self) -> bool:
+        self.write()
+        for number in self.cluster.ids:
+            self.cluster.wait_caught_up(number, QUIET, self.partitions)
+        verdict = check.judge(self.written, check.scan(self.cluster.bootstrap, QUIET, self.partitions))
+        say(f"quiet partitions: {verdict}")
+        return not verdict.broken
+
+
+class KillResting(Kill):
+    """kill -9 of a random broker, beside --resting written partitions that rest."""
+
+    def __init__(self, cluster: Cluster, settings: Settings) -> None:
+        super().__init__(cluster, settings)
+        self.quiet = Quiet(cluster, settings.resting)
+        self.at_rest = False
+
+    def start(self) -> None:
+        super().start()
+        self.quiet.create()
+
+    def round(self, number: int) -> None:
         self.at_rest = (number - 1) % self.settings.rest_every == 0
-        patience = many.REST_SECONDS + self.quiet / RETURNS_A_SECOND
-        if self.at_rest and not many.wait_resting(brokers, self.quiet, patience):
-            raise TimeoutError(f"only {many.resting(brokers)} of {self.quiet} replicas a broker rest")
-        say(f"resting replicas: {many.resting(brokers)}")
+        if self.at_rest:
+            self.quiet.wait_resting()
+        say(f"resting replicas: {many.resting(self.cluster.brokers.values())}")
         super().round(number)
-        many.wait_served(self.cluster.bootstrap, QUIET, self.quiet)
+        many.wait_served(self.cluster.bootstrap, QUIET, self.quiet.partitions)
 
     def strike(self, victim: int) -> str:
         """At rest, the broker stays away until the others have taken a write to each partition."""
@@ -64,17 +85,13 @@ class KillResting(Kill):
             return super().strike(victim)
         brokers, began = self.cluster.brokers, time.monotonic()
         brokers[victim].kill()
-        many.wait_served(",".join(brokers[other].bootstrap for other in self.cluster.others(victim)), QUIET, self.quiet)
+        others = ",".join(brokers[other].bootstrap for other in self.cluster.others(victim))
+        many.wait_served(others, QUIET, self.quiet.partitions)
         led = time.monotonic() - began
-        self.write()
+        self.quiet.write()
         self.back_at = time.monotonic()
         return f"killed at rest, all led after {led:.2f} s, ready in {brokers[victim].start():.0f} ms"
 
     def finish(self) -> bool:
         passed = super().finish()
-        self.write()
-        for number in self.cluster.ids:
-            self.cluster.wait_caught_up(number, QUIET, self.quiet)
-        verdict = check.judge(self.written, check.scan(self.cluster.bootstrap, QUIET, self.quiet))
-        say(f"quiet partitions: {verdict}")
-        return passed and not verdict.broken
+        return self.quiet.is_whole() and passed
