@@ -1,0 +1,42 @@
+"""Checks which binary the build scripts package and describe, with small stand-ins for Ottla and Cargo."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+
+from harness.brokers import ROOT
+from made import Made, expect_in
+
+OPTIMIZE = ROOT / "config/packages/optimize"
+STUBS = {
+    # Blocks until its standard input is closed.
+    "cargo": "echo compiling >&2; read line; exit 1",
+    "llvm-profdata": "rustc -vV",
+}
+
+
+def a_second_optimized_build_waits_for_the_first(_made: Made, home: Path, after: ExitStack) -> None:
+    for name, script in STUBS.items():
+        (home / name).write_text(f"#!/bin/sh\n{script}\n")
+        (home / name).chmod(0o755)
+    environment = os.environ | {
+        "PATH": f"{home}:{os.environ['PATH']}",
+        "LLVM_PROFDATA": str(home / "llvm-profdata"),
+        "CARGO_TARGET_DIR": str(home / "target"),
+    }
+
+    builds = []
+    for first_line in ("compiling", "waiting for another build"):
+        build = subprocess.Popen([OPTIMIZE], stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment)
+        after.callback(build.communicate)
+        after.callback(build.kill)
+        assert build.stderr
+        expect_in(first_line, build.stderr.readline())
+        builds.append(build)
+
+    for build in builds:
+        rest = build.communicate()[1]
+    expect_in("compiling", rest)
