@@ -8,14 +8,30 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from harness.brokers import ROOT
-from made import Made, expect_in
+from harness.table import expect
+from made import Made, attempt_command, expect_in, run
 
+MAKE = ROOT / "config/packages/make"
 OPTIMIZE = ROOT / "config/packages/optimize"
 STUBS = {
     # Blocks until its standard input is closed.
     "cargo": "echo compiling >&2; read line; exit 1",
     "llvm-profdata": "rustc -vV",
 }
+
+
+def stand_in(binary: Path, *flags: str) -> Path:
+    """Compiles a program that prints a version like Ottla's. Its name makes it unique."""
+    source = f'fn main() {{ println!("ottla 1.2.3 ({binary.name})") }}'
+    run("env", "-C", ROOT, "rustc", *flags, "-o", binary, "-", stdin=source)
+    return binary
+
+
+def an_instrumented_binary_is_refused(_made: Made, home: Path, _after: ExitStack) -> None:
+    binary = stand_in(home / "instrumented", f"-Cprofile-generate={home}")
+    done = attempt_command(MAKE, "--binary", binary, "--only", "tarball", "--out", home / "out")
+    expect_in("is instrumented", done.stderr)
+    expect("the exit code and the packages", (done.returncode, list(home.glob("out/*"))), (1, []))
 
 
 def a_second_optimized_build_waits_for_the_first(_made: Made, home: Path, after: ExitStack) -> None:
