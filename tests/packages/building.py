@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 import os
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 
+from files import unpack
 from harness.brokers import ROOT
 from harness.table import expect
 from made import Made, attempt_command, expect_in, run
@@ -56,3 +59,21 @@ def a_second_optimized_build_waits_for_the_first(_made: Made, home: Path, after:
     for build in builds:
         rest = build.communicate()[1]
     expect_in("compiling", rest)
+
+
+def the_bill_of_materials_follows_the_packaged_binary(_made: Made, home: Path, _after: ExitStack) -> None:
+    first, second, out = stand_in(home / "first"), stand_in(home / "second"), home / "out"
+
+    def expect_the_tarballs_hash() -> None:
+        binary = (unpack(next(out.glob("*.tar.gz")), home) / "bin/ottla").read_bytes()
+        bill = json.loads(next(out.glob("*.cdx.json")).read_text())
+        expect("the hash", bill["metadata"]["component"]["hashes"][0]["content"], hashlib.sha256(binary).hexdigest())
+
+    expect_in("has no tarball", attempt_command(MAKE, "--binary", first, "--only", "sbom", "--out", out).stderr)
+
+    run(MAKE, "--binary", first, "--only", "tarball", "--out", out)
+    run(MAKE, "--binary", second, "--only", "sbom", "--out", out)
+    expect_the_tarballs_hash()
+
+    run(MAKE, "--binary", second, "--only", "tarball", "--out", out)
+    expect_the_tarballs_hash()
