@@ -71,6 +71,45 @@ pub struct AppendFrame {
     /// The sender has given the session up: nothing else counts.
     #[prost(bool, tag = "7")]
     pub closes: bool,
+    /// From cluster version 17, in a frame with entries: its stamp minus the previous one on this stream.
+    #[prost(uint64, tag = "8")]
+    pub stamp_delta: u64,
+    /// In the first frame of a stream that has a stamp.
+    #[prost(message, optional, boxed, tag = "9")]
+    pub stream: ::core::option::Option<::prost::alloc::boxed::Box<StreamId>>,
+    /// From cluster version 17, in the first frame of a session.
+    #[prost(message, optional, boxed, tag = "10")]
+    pub evidence: ::core::option::Option<::prost::alloc::boxed::Box<Evidence>>,
+}
+/// The append streams from one process to one broker that replace each other.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamId {
+    #[prost(int32, tag = "1")]
+    pub from: i32,
+    /// The first run of the sending process.
+    #[prost(uint64, tag = "2")]
+    pub run: u64,
+    #[prost(int32, tag = "3")]
+    pub to: i32,
+    #[prost(uint32, tag = "4")]
+    pub number: u32,
+}
+/// The last stamp that has arrived on a stream.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Receipt {
+    #[prost(message, optional, tag = "1")]
+    pub stream: ::core::option::Option<StreamId>,
+    #[prost(uint64, tag = "2")]
+    pub stamp: u64,
+}
+/// What a leader has seen of its follower, which may have been reverted since.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Evidence {
+    /// A version of the follower's directory, in its stored form.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub seen_directory: ::prost::bytes::Bytes,
+    #[prost(message, repeated, tag = "2")]
+    pub receipts: ::prost::alloc::vec::Vec<Receipt>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendReply {
@@ -635,6 +674,9 @@ pub struct BeatReply {
     /// The responder's wall clock.
     #[prost(int64, optional, tag = "10")]
     pub time_ms: ::core::option::Option<i64>,
+    /// For the append streams of the heartbeat's sender.
+    #[prost(message, repeated, tag = "11")]
+    pub receipts: ::prost::alloc::vec::Vec<Receipt>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BeatReplyExtension {

@@ -13,6 +13,9 @@ fn the_generated_code_matches_the_proto_files() {
     let mut prost = tonic_prost_build::Config::new();
     // Records are slices of the buffer that they came in.
     prost.bytes(["."]);
+    // Frames are moved often, and few have these fields.
+    prost.boxed(".ottla.broker.v1.AppendFrame.stream");
+    prost.boxed(".ottla.broker.v1.AppendFrame.evidence");
     let out = tempfile::tempdir().expect("a directory");
     let generator = tonic_prost_build::configure()
         .build_transport(false)

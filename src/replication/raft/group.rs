@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
@@ -209,6 +209,8 @@ pub struct Group {
     may_be_voter: bool,
     order: Vec<BrokerId>,
     voted: Option<Term>,
+    /// The last term in which this replica has proposed an entry since it was opened.
+    pub(super) proposed_in: AtomicU64,
     seed: u64,
 }
 
@@ -400,6 +402,7 @@ impl Group {
             may_be_voter,
             order,
             voted,
+            proposed_in: AtomicU64::new(0),
             seed,
         })
     }
@@ -827,6 +830,7 @@ impl Group {
             },
         );
 
+        self.proposed_in.fetch_max(term.0, Ordering::Relaxed);
         if must_renew {
             self.renew_lease(&raft, self.may_renew_locally(term)).await;
         }
@@ -922,11 +926,12 @@ impl Group {
         })
     }
 
-    /// Stops the group's tasks. Appended entries stay in the log, and proposals that are not yet
-    /// applied fail.
+    /// Stops the group's tasks. Appended entries stay in the log, unless the data directory was
+    /// reverted, and proposals that are not yet applied fail.
     pub fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.core.stop(&self.parts).await;
+            self.drop_suspect_tail().await;
         })
     }
 }

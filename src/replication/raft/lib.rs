@@ -11,7 +11,6 @@
 
 mod ack_check;
 pub mod applier;
-mod blocked_tail;
 mod commit_wakeups;
 mod core;
 mod deprecated;
@@ -36,6 +35,7 @@ mod term_raise;
 pub mod transport;
 pub mod types;
 pub mod unclean_recovery;
+mod uncommitted_tail;
 
 pub use applier::{AppliedState, Observer};
 pub use group::{Group, GroupConfig, ProposeError, StartError};

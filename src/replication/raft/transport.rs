@@ -69,6 +69,7 @@ pub mod service;
 mod session;
 #[cfg(test)]
 mod snapshot_tests;
+pub(crate) mod stamps;
 pub mod wire;
 
 #[allow(

@@ -85,7 +85,9 @@ fn a_reverted_broker_is_rebuilt_and_helps_no_stale_replica_to_lead() {
 fn a_broker_that_learns_of_its_revert_while_it_runs_is_rebuilt_without_a_restart() {
     own_process!(seeded);
     check(2, |seed, flaw| {
-        play((seed, flaw), &[3], directories::resume_from_memory)
+        play((seed, flaw), &[3], async move |it| {
+            directories::resume_from_memory(it, seed).await
+        })
     });
 }
 

@@ -92,6 +92,8 @@ in_order! {
     Sessions,
     /// The append streams to a peer (`raft/transport/link`).
     Streams,
+    /// The frames that wait for a connection (`raft/transport/outbox`).
+    Outbox,
     /// Any other lock. A thread that holds a leaf lock may only wake tasks.
     Leaf,
     /// The locks that waking a task takes (`raft/shard`).

@@ -42,6 +42,7 @@ impl BrokerComponents {
             ..
         } = &**partitions;
         let idle = Duration::from_secs(config.limits.producer_idle_seconds.into());
+        let expel = reconciled.expelled.clone();
         tasks.spawn(partitions::reconcile::run(
             Arc::clone(partitions),
             reconciled,
@@ -135,7 +136,7 @@ impl BrokerComponents {
                 Arc::clone(reassignment),
                 Arc::clone(partitions),
             ));
-            tasks.spawn(directory::epoch::run(Arc::clone(partitions)));
+            tasks.spawn(directory::epoch::run(Arc::clone(partitions), expel));
             tasks.spawn(partitions::missing::run(Arc::clone(partitions)));
             tasks.spawn(partitions::unclean_recovery::run(
                 Arc::clone(partitions),

@@ -1,6 +1,7 @@
 //! Counts a running broker's writes, and registers a new epoch when its directory turns out to be
 //! another copy than the registered one.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,16 +12,19 @@ use ottla_controller::ControllerHandle;
 use ottla_log::witness::Witness;
 use ottla_raft::Node;
 use ottla_state::metadata::ClusterMetadata;
+use tokio::sync::watch;
 
 use super::exchange::Directories;
 use super::floor::controller_floor;
 use crate::partitions::Partitions;
 use crate::retry::WaitLogger;
 
-/// How often writes are counted. A snapshot that is younger than this may pass for the original.
+/// How often writes are counted. A disk snapshot that is younger than this may pass for the original.
 const COUNT_INTERVAL: Duration = Duration::from_millis(250);
 /// While only the peers write, their counts are stored once in this many intervals.
 const PEERS_ROUND: u32 = 4;
+const MUST_RESTART: &str = "this machine was reverted to a snapshot while it led the controller, and must \
+                            drop the metadata changes that it has proposed since: start the broker again";
 
 impl Directories {
     /// Begins this process's run, if the cluster version has write counts.
@@ -38,18 +42,23 @@ impl Directories {
     }
 
     /// Lets the open controller replica follow and vote again, once the peers have shown what it may
-    /// have forgotten.
+    /// have forgotten. Returns `false` if it must be stopped instead, to drop entries.
     async fn learn_controller_floor(
         &self,
         node: &Node,
         controller: &ControllerHandle,
-    ) -> Result<(), String> {
+    ) -> Result<bool, String> {
         let mut reports = self.ask_peers((node, controller), |_| true).await;
+        let group = controller.group();
+        let is_only_voter = group.members().voters == [BTreeSet::from([group.me()])];
+        if !is_only_voter && group.suspect_tail().is_some() {
+            return Ok(false);
+        }
         reports.insert(self.me, self.report(Some(controller)));
         let brokers = node.peers().addresses().into_iter().map(|(id, _)| id);
         let (term, last) = controller_floor(&reports, &brokers.collect())?;
         self.witness.set_controller_floor(term, last);
-        Ok(())
+        Ok(true)
     }
 
     /// Makes this directory's epoch the registered one, after which all replicas that it may have
@@ -95,8 +104,9 @@ impl Directories {
     }
 }
 
-/// Keeps the directory's write count and epoch current until the future is dropped.
-pub(crate) async fn run(partitions: Arc<Partitions>) {
+/// Keeps the directory's write count and epoch current until the future is dropped, or the broker
+/// must restart for the reason that is sent to `expel`.
+pub(crate) async fn run(partitions: Arc<Partitions>, expel: watch::Sender<Option<String>>) {
     let Partitions {
         directories,
         controller,
@@ -111,10 +121,16 @@ pub(crate) async fn run(partitions: Arc<Partitions>) {
         if witness.is_reverted() {
             // Close the replicas even if the controller is unavailable.
             controller.request_reconcile(PartitionId::CONTROLLER);
-            if witness.is_controller_unsafe()
-                && let Err(why) = directories.learn_controller_floor(node, controller).await
-            {
-                waiting.log_reason(&why);
+            if witness.is_controller_unsafe() {
+                match directories.learn_controller_floor(node, controller).await {
+                    Ok(true) => {}
+                    Ok(false) => {
+                        drop(witness.store().await);
+                        expel.send_replace(Some(MUST_RESTART.to_owned()));
+                        return;
+                    }
+                    Err(why) => waiting.log_reason(&why),
+                }
             }
             directories.register_epoch(controller).await;
         }

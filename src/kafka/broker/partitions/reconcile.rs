@@ -54,7 +54,7 @@ pub(crate) struct ReconcilerState {
     was_reverted: bool,
     /// Publishes the reason why this broker must shut down: it was removed from the cluster, or its
     /// id is registered with a different data directory.
-    expelled: watch::Sender<Option<String>>,
+    pub(crate) expelled: watch::Sender<Option<String>>,
 }
 
 impl ReconcilerState {

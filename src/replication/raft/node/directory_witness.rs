@@ -11,11 +11,15 @@ use ottla_log::journal::Journal;
 use ottla_log::witness::{DirectoryVersion, Lineage, Verdict, Witness};
 use tokio::sync::Notify;
 
+use crate::transport::proto::{Evidence, Receipt};
+use crate::transport::stamps::Stamps;
+
 /// A broker's [`Witness`], and what of it is durable.
 pub struct DirectoryWitness {
     journal: Arc<Journal>,
     flaws: Flaws,
     state: Mutex<State>,
+    pub(crate) stamps: Arc<Stamps>,
     /// Notified when the directory turns out to be reverted.
     pub reverted: Notify,
 }
@@ -53,6 +57,7 @@ impl DirectoryWitness {
             journal: Arc::clone(journal),
             flaws,
             state: Mutex::new(state),
+            stamps: Stamps::new(),
             reverted: Notify::new(),
         })
     }
@@ -80,15 +85,20 @@ impl DirectoryWitness {
     /// # Errors
     /// Fails if the journal is full or has failed.
     pub async fn store(&self) -> io::Result<()> {
-        let witness = {
+        let (witness, is_running) = {
             let mut state = self.state.lock();
             state.has_news = false;
-            state.witness.clone()
+            (state.witness.clone(), state.is_running)
         };
+        let run = witness.own.version.run;
         let (lineage, (done, stored)) = (witness.own.to_bytes(), tokio::sync::oneshot::channel());
         let done = Box::new(move |outcome| drop(done.send(outcome)));
         self.journal.put_witness(witness, done);
         let outcome = stored.await.map_err(io::Error::other)?;
+        // No later process gets the number of a durable run.
+        if is_running && outcome.is_ok() {
+            self.stamps.enable(run);
+        }
 
         let mut state = self.state.lock();
         match outcome {
@@ -155,7 +165,27 @@ impl DirectoryWitness {
         self.add_evidence(|witness| witness.hear(seen));
     }
 
-    /// Records that a log lacks an entry that it has acknowledged. Below cluster version 17, the
+    /// Like [`Self::hear`], with the peer's receipts for this process's append streams.
+    pub(crate) fn hear_peer(&self, seen_directory: Bytes, receipts: &[Receipt]) {
+        if let Some(seen) = DirectoryVersion::from_bytes(seen_directory) {
+            self.hear(seen);
+        }
+        self.stamps.check(receipts, || self.note_lost_entry());
+    }
+
+    /// Returns what this broker has seen of a follower, or `None` below cluster version 17.
+    pub(crate) fn evidence_about(&self, peer: BrokerId) -> Option<Evidence> {
+        let seen = {
+            let state = self.state.lock();
+            state.is_running.then(|| state.witness.seen(peer))?
+        };
+        Some(Evidence {
+            seen_directory: seen.map(DirectoryVersion::to_bytes).unwrap_or_default(),
+            receipts: self.stamps.receipts(peer),
+        })
+    }
+
+    /// Records that a log lacks an entry that it has acknowledged or sent. Below cluster version 17, the
     /// replica only catches up again.
     pub(crate) fn note_lost_entry(&self) {
         let is_enabled = self.state.lock().is_enabled;

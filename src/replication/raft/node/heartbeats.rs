@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, Timestamp};
 use ottla_base::sync::broken;
-use ottla_log::witness::DirectoryVersion;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -234,9 +233,8 @@ impl Node {
         match timeout(lease, call).await {
             Ok(Ok(reply)) => {
                 let mut reply = reply.into_inner();
-                let seen = DirectoryVersion::from_bytes(std::mem::take(&mut reply.seen_directory));
-                if let Some((witness, seen)) = self.witness().zip(seen) {
-                    witness.hear(seen);
+                if let Some(witness) = self.witness() {
+                    witness.hear_peer(std::mem::take(&mut reply.seen_directory), &reply.receipts);
                 }
                 let time = reply.time_ms.map(Timestamp);
                 match heartbeat_wire::response(reply) {

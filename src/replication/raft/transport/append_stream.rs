@@ -19,6 +19,7 @@ use super::outbox::{Outbox, Reservation};
 use super::proto::append_reply::Outcome;
 use super::proto::replication_client::ReplicationClient;
 use super::proto::{AppendFrame, AppendReply};
+use super::stamps::Stamper;
 use crate::commit_wakeups::CommitWakeups;
 use crate::shard::Shard;
 
@@ -41,7 +42,7 @@ pub(super) struct AppendStream {
 
 enum Sink {
     Grpc(mpsc::UnboundedSender<Queued>),
-    Framed(Arc<Outbox>),
+    Framed(Arc<Outbox>, Option<Stamper>),
 }
 
 struct Queued {
@@ -72,11 +73,12 @@ impl AppendStream {
         destination: &Arc<Destination>,
         mut client: ReplicationClient<Channel>,
         messages: &Arc<AtomicU64>,
-        check: Option<DirectoryCheck>,
+        (check, stamper): (Option<DirectoryCheck>, Option<Stamper>),
     ) -> Arc<Self> {
         let (sender, mut queue) = mpsc::unbounded_channel();
         let frames = futures::stream::poll_fn(move |context| {
-            Poll::Ready(ready!(queue.poll_recv(context)).map(|queued: Queued| queued.frame))
+            let queued: Option<Queued> = ready!(queue.poll_recv(context));
+            Poll::Ready(queued.map(|it| stamped(it.frame, stamper.as_ref())))
         });
         let request = destination.request(frames);
         Self::start(
@@ -101,10 +103,11 @@ impl AppendStream {
         destination: &Arc<Destination>,
         shard: &Arc<Shard>,
         messages: &Arc<AtomicU64>,
-        check: Option<DirectoryCheck>,
+        (check, stamper): (Option<DirectoryCheck>, Option<Stamper>),
     ) -> Arc<Self> {
         let (outbox, peer) = (Arc::<Outbox>::default(), Arc::clone(destination));
-        let (sink, tasks) = (Sink::Framed(Arc::clone(&outbox)), shard.task_group());
+        let sink = Sink::Framed(Arc::clone(&outbox), stamper);
+        let tasks = shard.task_group();
         Self::start(destination, sink, messages, |this| async move {
             let connection = peer.connect_framed().await?;
             if let Some(check) = check {
@@ -174,7 +177,7 @@ impl AppendStream {
     pub(super) fn close(&self) {
         let sessions = self.sessions.lock().take();
         self.task.abort();
-        if let Sink::Framed(outbox) = &self.sink {
+        if let Sink::Framed(outbox, _) = &self.sink {
             outbox.close();
         }
         drop(sessions);
@@ -213,7 +216,9 @@ impl AppendStream {
                     })
                     .is_ok()
             }
-            Sink::Framed(outbox) => outbox.push(reservation, |frames| frames.put_request(frame)),
+            Sink::Framed(outbox, stamper) => outbox.push(reservation, |frames| {
+                frames.put_request(stamped(frame, stamper.as_ref()));
+            }),
         }
     }
 
@@ -239,6 +244,13 @@ impl AppendStream {
     }
 }
 
+fn stamped(mut frame: AppendFrame, stamper: Option<&Stamper>) -> AppendFrame {
+    if let Some(stamper) = stamper {
+        stamper.stamp(&mut frame);
+    }
+    frame
+}
+
 /// Returns the last index that a response acknowledges.
 pub(super) fn matched_index(reply: &AppendReply) -> Option<u64> {
     match &reply.outcome {
@@ -262,7 +274,7 @@ impl Session {
     }
 
     pub(super) fn is_framed(&self) -> bool {
-        matches!(self.stream.sink, Sink::Framed(_))
+        matches!(self.stream.sink, Sink::Framed(..))
     }
 
     /// Returns whether the stream has broken or the peer has ended the session. With no request in
@@ -302,7 +314,7 @@ impl Drop for Session {
             };
             self.stream.messages.fetch_add(1, Ordering::Relaxed);
             match &self.stream.sink {
-                Sink::Framed(outbox) => outbox.push_later(|frames| frames.put_request(frame)),
+                Sink::Framed(outbox, _) => outbox.push_later(|frames| frames.put_request(frame)),
                 Sink::Grpc(frames) => drop(frames.send(Queued {
                     frame,
                     _reservation: None,

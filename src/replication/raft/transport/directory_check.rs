@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use ottla_base::ids::BrokerId;
-use ottla_log::witness::{DirectoryVersion, Witness};
+use ottla_log::witness::Witness;
 use tonic::Status;
 
 use super::append_stream::DirectoryCheck;
@@ -38,9 +38,7 @@ pub(super) fn check(
     let known = witness.read(Witness::evidence);
     Some(Box::pin(async move {
         let reply = client.beat(request).await?.into_inner();
-        if let Some(seen) = DirectoryVersion::from_bytes(reply.seen_directory) {
-            witness.hear(seen);
-        }
+        witness.hear_peer(reply.seen_directory, &reply.receipts);
         match witness.read(Witness::evidence) == known {
             true => Ok(()),
             false => Err(Status::aborted("this broker's data directory was reverted")),

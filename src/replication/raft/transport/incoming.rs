@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use bytes::Bytes;
 use futures::StreamExt;
-use ottla_base::ids::{PartitionId, RaftIndex, Term};
+use ottla_base::ids::{BrokerId, PartitionId, RaftIndex, Term};
 use ottla_base::sync::Mutex;
 use ottla_log::LogError;
 use tokio::sync::mpsc;
@@ -14,6 +13,7 @@ use tokio::time::Instant;
 
 use super::commits::ApplyBatch;
 use super::groups::ReplicaHandle;
+use super::peers::STREAMS_MAX;
 use super::proto::refusal::Reason;
 use super::{proto, wire};
 use crate::liveness::IN_USE_FOR;
@@ -47,6 +47,8 @@ pub(super) struct Incoming {
     node: Arc<Node>,
     respond: Responder,
     sessions: BTreeMap<u64, OpenSession>,
+    /// The stamp of the last frame with entries, and the cell from which receipts take it.
+    stamp: Option<(u64, Arc<AtomicU64>)>,
 }
 
 impl Incoming {
@@ -55,18 +57,20 @@ impl Incoming {
             node,
             respond,
             sessions: BTreeMap::new(),
+            stamp: None,
         }
     }
 
     /// Handles a frame from the leader.
     pub(super) fn receive(&mut self, mut frame: proto::AppendFrame) {
+        self.record_stamp(&frame);
         let number = frame.session;
         if frame.closes {
             self.sessions.remove(&number);
             return;
         }
         let opened = match frame.target.take() {
-            Some(target) => self.open(number, target, &frame.vote),
+            Some(target) => self.open(target, &frame),
             None => Ok(()),
         };
         if let Err((reason, text)) = opened.and_then(|()| self.dispatch(frame)) {
@@ -75,11 +79,30 @@ impl Incoming {
         }
     }
 
-    fn open(&mut self, number: u64, target: proto::Target, vote: &Bytes) -> Result<(), Refusal> {
-        let acknowledged = target.acknowledged.map(RaftIndex);
+    fn record_stamp(&mut self, frame: &proto::AppendFrame) {
+        if let Some(stream) = frame.stream.as_deref()
+            && stream.number as usize <= STREAMS_MAX
+            && self.node.peers().link(BrokerId(stream.from)).is_some()
+        {
+            self.stamp = (self.node.witness()).map(|it| (0, it.stamps.receiver(*stream)));
+        }
+        if let Some((stamp, cell)) = &mut self.stamp {
+            *stamp = stamp.wrapping_add(frame.stamp_delta);
+            cell.fetch_max(*stamp, Ordering::Relaxed);
+        }
+    }
+
+    fn open(&mut self, target: proto::Target, frame: &proto::AppendFrame) -> Result<(), Refusal> {
+        let (number, acknowledged) = (frame.session, target.acknowledged.map(RaftIndex));
         let (group, replica) = replica(&self.node, Some(target))?;
         if let Some(witness) = self.node.witness() {
-            let term = wire::vote(vote).ok().map(|it| Term(it.leader_id.term));
+            // A former leader that has resumed may have other entries under the ids of this leader's.
+            if let Some(it) = &frame.evidence {
+                witness.hear_peer(it.seen_directory.clone(), &it.receipts);
+            }
+            let term = wire::vote(&frame.vote)
+                .ok()
+                .map(|it| Term(it.leader_id.term));
             if (acknowledged.zip(term)).is_some_and(|(index, term)| replica.has_lost(index, term)) {
                 witness.note_lost_entry();
             }

@@ -329,9 +329,11 @@ impl Link {
         let (peer, messages) = (&self.destination, &self.append_messages);
         let check = witness
             .and_then(|(me, witness)| directory_check::check(peer, self.liveness(), *me, witness));
+        let number = key.map_or(0, |it| u32::try_from(it + 1).unwrap_or(u32::MAX));
+        let stamper = witness.map(|(me, it)| it.stamps.stamper(*me, self.broker, number));
         let stream = match framed {
-            Some((_, shard)) => AppendStream::framed(peer, shard, messages, check),
-            None => AppendStream::grpc(peer, self.data(), messages, check),
+            Some((_, shard)) => AppendStream::framed(peer, shard, messages, (check, stamper)),
+            None => AppendStream::grpc(peer, self.data(), messages, (check, stamper)),
         };
         streams.insert(key, Arc::clone(&stream));
         stream

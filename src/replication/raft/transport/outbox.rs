@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf, Bytes};
-use ottla_base::sync::Mutex;
+use ottla_base::sync::{Mutex, order};
 use ottla_flush::round;
 use ottla_net::Writer;
 use tokio::io::AsyncWrite;
@@ -28,7 +28,7 @@ pub(super) type Reservation = Arc<dyn Send + Sync>;
 
 /// The queue of a connection's outgoing frames.
 #[derive(Default)]
-pub(super) struct Outbox(Mutex<State>);
+pub(super) struct Outbox(Mutex<State, order::Outbox>);
 
 #[derive(Default)]
 struct State {

@@ -20,7 +20,7 @@ use crate::shard::Shard;
 use crate::shards::Shards;
 
 /// The maximum number of framed append streams to one peer. More shards share streams.
-const STREAMS_MAX: usize = 4;
+pub(super) const STREAMS_MAX: usize = 4;
 
 /// The links to all peers. Each link connects on first use.
 pub struct Peers {

@@ -409,6 +409,7 @@ impl Liveness for Service {
         let about_machines = proto::BeatReply {
             seen_directory: seen.map(|it| it.to_bytes()).unwrap_or_default(),
             time_ms: self.node.clock().map(|it| it.own_time().0),
+            receipts: (witness.map(|it| it.stamps.receipts(sender))).unwrap_or_default(),
             ..Default::default()
         };
         if (request.extension.as_ref()).is_some_and(|it| !it.padding.is_empty()) {
@@ -431,6 +432,7 @@ impl Liveness for Service {
         Ok(Response::new(proto::BeatReply {
             seen_directory: about_machines.seen_directory,
             time_ms: about_machines.time_ms,
+            receipts: about_machines.receipts,
             ..heartbeat_wire::put_response(ack)
         }))
     }

@@ -276,6 +276,11 @@ where
                 ..target.into()
             }
         });
+        if frame.target.is_some()
+            && let Some((_, witness)) = self.route.peers.witness.get()
+        {
+            frame.evidence = witness.evidence_about(broker).map(Box::new);
+        }
         let bytes = wire::size_bytes(&frame);
         if bytes + FRAME_BYTES > MESSAGE_BYTES_MAX {
             // Sending it would break the stream for all groups. Entries this large can no longer be

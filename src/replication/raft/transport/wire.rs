@@ -93,7 +93,7 @@ pub fn put_append(session: u64, request: AppendEntriesRequest<TypeConfig>) -> pr
         previous: request.prev_log_id.as_ref().map(put_id),
         committed: request.leader_commit.as_ref().map(put_id),
         entries: request.entries.into_iter().map(put_entry).collect(),
-        closes: false,
+        ..Default::default()
     }
 }
 
@@ -332,6 +332,7 @@ pub fn put_ack(ack: Ack) -> proto::BeatReply {
         extension: None,
         seen_directory: Bytes::new(),
         time_ms: None,
+        receipts: Vec::new(),
     }
 }
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use ottla_base::ids::BrokerId;
-use tokio::time::sleep;
+use ottla_raft::Node;
+use tokio::time::{sleep, timeout};
 
 use super::operator::{broker_id, write};
 use crate::cluster::clients::ClientContext;
@@ -146,9 +147,15 @@ pub async fn revert_one(mut setup: Setup, seed: u64) -> Result<(), String> {
 }
 
 /// Cuts the victim off, and gives its peers evidence of a revert, as if it had resumed from a memory
-/// snapshot. Its process and its leaderships continue.
-pub async fn resume_from_memory(mut setup: Setup) -> Result<(), String> {
-    let (fleet, [victim, peers @ ..]) = (setup.fleet.clone(), setup.replicas);
+/// snapshot. Its process and its leaderships continue. With odd seeds, it leads the controller and
+/// proposes a change.
+pub async fn resume_from_memory(mut setup: Setup, seed: u64) -> Result<(), String> {
+    let (fleet, proposes) = (setup.fleet.clone(), seed % 2 == 1);
+    let victim = match proposes {
+        true => fleet.controller_leader().await.0,
+        false => setup.victim,
+    };
+    let peers = [1, 2].map(|nth| (victim + nth) % 3);
     let load = Load::start(&setup.data, 0..2, LOAD_PAUSE, &mut setup.turn);
     load.progress().await;
     let node_of = |broker| fleet.running(broker).expect("it runs").node.clone();
@@ -159,7 +166,12 @@ pub async fn resume_from_memory(mut setup: Setup) -> Result<(), String> {
         .read(|it| it.own.clone());
     later.version.count += 1_000;
 
+    let controller = fleet.running(victim).expect("it runs").controller.clone();
     fleet.switch.unplug(victim);
+    if proposes {
+        let change = controller.change(|it| it.decide_producer_ids().map(|it| (vec![it.0], ())));
+        assert!(timeout(LOAD_PAUSE, change).await.is_err(), "it is cut off");
+    }
     setup.wait_up_to(600).await;
     for peer in peers {
         let node = node_of(peer);
@@ -171,11 +183,27 @@ pub async fn resume_from_memory(mut setup: Setup) -> Result<(), String> {
     }
     fleet.switch.heal();
 
-    until("the directory has a new epoch", || {
-        let witness = resumed.witness().expect("it is set");
+    let has_new_epoch = |node: &Node| {
+        let witness = node.witness().expect("it is set");
         witness.read(|it| !it.is_reverted() && it.own.version.epoch > later.version.epoch)
+    };
+    let suspect = || controller.group().suspect_tail();
+    until("the directory has a new epoch, or must restart", || {
+        has_new_epoch(&resumed) || suspect().is_some()
     })
     .await;
+    assert!(!proposes || suspect().is_some());
+    if let Some(first) = suspect() {
+        sleep(WAITS_FOR).await;
+        if suspect() != Some(first) {
+            return Err("reverted-ids: the controller's replica builds on its proposal".into());
+        }
+        fleet.stop(&[victim]).await;
+        assert_eq!(controller.log().id_at(first), None);
+        drop((controller, resumed));
+        fleet.start_brokers(3).await;
+        assert!(has_new_epoch(&node_of(victim)));
+    }
     load.progress().await;
     load.finish().await;
     setup.await_status(None).await
