@@ -131,7 +131,10 @@ pub fn repair(disk: &Arc<dyn Disk>, wanted: &RepairOptions) -> Result<RepairRepo
     };
     if has_wal.unwrap_or(false) {
         let journal = Journal::open(Arc::clone(disk)).map_err(RepairError::Journal)?;
-        let replayed = wal::replay(disk, &journal, Flaws::NONE)?;
+        let replayed = match wanted.apply {
+            true => wal::replay_accepting_loss(disk, &journal)?,
+            false => wal::replay(disk, &journal, Flaws::NONE)?,
+        };
         report.done.extend(
             replayed
                 .damage

@@ -1,6 +1,9 @@
 //! Spawns the broker's background tasks and signals them to stop.
 
+use std::io;
+
 use ottla_base::sync::{Mutex, end_broker_on_panic};
+use ottla_log::journal::JournalCallback;
 use ottla_net::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -30,4 +33,11 @@ impl Tasks {
 pub(super) async fn stopped(stop: &mut watch::Receiver<bool>) {
     // A closed channel means that the broker was dropped, which also counts as stopped.
     drop(stop.wait_for(|stop| *stop).await.map(|_| ()));
+}
+
+/// Blocks until a write to the journal is durable.
+pub(crate) fn durably(write: impl FnOnce(JournalCallback)) -> io::Result<()> {
+    let (tell, done) = std::sync::mpsc::channel();
+    write(Box::new(move |outcome| drop(tell.send(outcome))));
+    done.recv().map_err(io::Error::other)?
 }

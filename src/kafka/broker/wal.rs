@@ -12,12 +12,36 @@ use ottla_log::disk::{Disk, Lane};
 use ottla_log::journal::Journal;
 use ottla_log::wal;
 use ottla_log::wal::{Wal, WalReplayReport};
+use ottla_log::witness::Witness;
 use tokio::sync::watch;
 
 use crate::error::BrokerError;
 use crate::identity;
 use crate::identity::{DataDir, IdentityError};
-use crate::tasks::stopped;
+use crate::tasks::{durably, stopped};
+
+fn replay_error(source: io::Error) -> IdentityError {
+    IdentityError::Io {
+        doing: "replay the write-ahead log",
+        source,
+    }
+}
+
+/// Fails if the last run left records in the WAL, and one of its files is gone. No log shows what it
+/// lacks then. Blocks on disk I/O.
+pub(super) fn check_files(disk: &Arc<dyn Disk>) -> Result<(), IdentityError> {
+    if !identity::uses_wal(disk)? {
+        return Ok(());
+    }
+    let files = wal::unreadable_files(disk.as_ref()).map_err(replay_error)?;
+    let Some(name) = files.first() else {
+        return Ok(());
+    };
+    Err(replay_error(io::Error::other(format!(
+        "{name} is missing or has no header, and may have the only copy of acknowledged records: put \
+         it back, or accept their loss with `ottla repair --apply`"
+    ))))
+}
 
 /// Replays the WAL if the last run left records in it, then marks it as empty. Blocks on disk I/O.
 pub(super) fn replay(
@@ -25,14 +49,35 @@ pub(super) fn replay(
     journal: &Journal,
     flaws: Flaws,
 ) -> Result<WalReplayReport, IdentityError> {
+    check_files(disk)?;
+    replay_present_files(disk, journal, flaws)
+}
+
+/// Like [`replay`], but accepts the loss of a file.
+pub(super) fn replay_accepting_loss(
+    disk: &Arc<dyn Disk>,
+    journal: &Arc<Journal>,
+) -> Result<WalReplayReport, IdentityError> {
+    let files = wal::unreadable_files(disk.as_ref()).map_err(replay_error)?;
+    let has_peers = |it: &Arc<Witness>| it.all_seen().next().is_some();
+    // The replicas must not vote as if they had forgotten nothing (`reverted-votes`).
+    if let Some(witness) = (journal.witness()).filter(|it| !files.is_empty() && has_peers(it)) {
+        let mut witness = Arc::unwrap_or_clone(witness);
+        witness.note_lost_entry();
+        durably(|done| journal.put_witness(witness, done)).map_err(replay_error)?;
+    }
+    replay_present_files(disk, journal, Flaws::NONE)
+}
+
+fn replay_present_files(
+    disk: &Arc<dyn Disk>,
+    journal: &Journal,
+    flaws: Flaws,
+) -> Result<WalReplayReport, IdentityError> {
     if !identity::uses_wal(disk)? {
         return Ok(WalReplayReport::default());
     }
-    let replayed = wal::replay(disk.as_ref(), journal, flaws);
-    let replayed = replayed.map_err(|source| IdentityError::Io {
-        doing: "replay the write-ahead log",
-        source,
-    })?;
+    let replayed = wal::replay(disk.as_ref(), journal, flaws).map_err(replay_error)?;
     // Mark the WAL as empty before any log is opened. A log may then be truncated and rewritten,
     // and a second replay would overwrite the new entries.
     identity::note_wal(disk, false)?;

@@ -17,9 +17,13 @@ use crate::data_dir;
 /// Find and remove corrupt data in a data directory.
 ///
 /// Reads every byte of every log and reports each corrupt range with its file, bytes and offsets.
-/// The records in those ranges are lost. Nothing is changed without --apply. With --apply, the
-/// corrupt bytes are saved to a file next to the segment, and consumers skip the lost offsets. No
-/// other record changes, and lost offsets are never reused. The broker must be stopped.
+/// The records in those ranges are lost. With --apply, the corrupt bytes are saved to a file next
+/// to the segment, and consumers skip the lost offsets. No other record changes, and lost offsets are
+/// never reused. The broker must be stopped.
+///
+/// After a crash, the write-ahead log is replayed first, as in a start. Nothing else is changed
+/// without --apply. If a file of that log is missing, --apply gives up its records, and their offsets
+/// are reused unless other replicas have them.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla repair --data-dir /var/lib/ottla\n  ottla repair --config \
@@ -167,7 +171,7 @@ fn summary(report: &RepairReport) -> String {
         report.damaged.iter().any(|log| log.repaired),
     ) {
         (true, _) => {
-            "\nNothing was changed. Use --apply to set the corrupt bytes aside so that consumers \
+            "\nNothing was repaired. Use --apply to set the corrupt bytes aside so that consumers \
              skip the lost offsets."
         }
         (false, true) => "\nThe corrupt ranges were removed: the broker can be started.",

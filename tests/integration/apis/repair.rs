@@ -289,6 +289,45 @@ fn repair_refuses_to_modify_a_controller_log_that_is_corrupt_after_its_checkpoin
 }
 
 #[test]
+fn only_a_repair_with_apply_goes_on_without_the_write_ahead_log() {
+    for is_put_back in [true, false] {
+        let disk = MemDisk::inline();
+        let server = Server::start_in_memory(&disk);
+        let mut client = server.connect();
+        client.create_topic("t", 1);
+        (0..RECORDS).for_each(|offset| assert_eq!(client.produce("t", 0, 1, 10), offset));
+        let disk = disk.crash_process();
+        std::mem::forget(server);
+
+        disk.rename("wal.0", "elsewhere").unwrap();
+        let refusals = [
+            run(&disk, &RepairOptions::default())
+                .map(drop)
+                .unwrap_err()
+                .to_string(),
+            Server::builder()
+                .disk(&disk)
+                .try_start()
+                .map(drop)
+                .unwrap_err()
+                .to_string(),
+        ];
+        for refusal in refusals {
+            assert!(refusal.contains("wal.0 is missing"), "{refusal}");
+        }
+
+        match is_put_back {
+            true => disk.rename("elsewhere", "wal.0").unwrap(),
+            false => assert_eq!(run(&disk, &apply()).unwrap().done.len(), 1),
+        }
+        let server = Server::start_in_memory(&disk);
+        if is_put_back {
+            assert_eq!(server.connect().produce("t", 0, 1, 10), RECORDS);
+        }
+    }
+}
+
+#[test]
 fn repair_resolves_a_corrupt_life_toml_and_the_broker_starts() {
     let (disk, id) = stored();
     disk.flip_bit("life.toml", 0, 7).unwrap();

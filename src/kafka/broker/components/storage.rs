@@ -31,6 +31,7 @@ pub(super) async fn open_data_dir(
     let (home, journal, page_cache_topics) =
         on_disk(&env.disk, Lane::Read, move || -> Result<_, BrokerError> {
             let home = DataDir::open(Arc::clone(&disk), broker, &name, founding)?;
+            wal::check_files(&disk)?;
             home.prepare_recovery(&boot_id)?;
             let journal =
                 open_journal(&disk, &home).inspect_err(|_| home.record_if_sync_failed())?;

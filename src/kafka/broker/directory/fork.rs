@@ -12,7 +12,7 @@ use ottla_base::flaws::Flaws;
 use ottla_base::ids::{BrokerId, Incarnation, PartitionId, RaftIndex};
 use ottla_flush::blocking::on_disk;
 use ottla_log::disk::{Disk, Lane};
-use ottla_log::journal::{Journal, JournalCallback};
+use ottla_log::journal::Journal;
 use ottla_log::set_aside;
 use ottla_log::witness::Witness;
 
@@ -21,6 +21,7 @@ use crate::error::BrokerError;
 use crate::identity::IdentityError;
 use crate::identity::file_names::FORKED;
 use crate::partitions::Partitions;
+use crate::tasks::durably;
 use crate::unsafe_recover::{RecoverError, read_controller, refuse, usable_identity};
 use crate::{identity, wal};
 
@@ -132,10 +133,4 @@ impl Partitions {
         let unmark = move || disk.remove_file(FORKED).and_then(|()| disk.sync_dir(""));
         (on_disk(&self.disk, Lane::Background, unmark).await?).map_err(failed)
     }
-}
-
-fn durably(write: impl FnOnce(JournalCallback)) -> io::Result<()> {
-    let (tell, done) = std::sync::mpsc::channel();
-    write(Box::new(move |outcome| drop(tell.send(outcome))));
-    done.recv().map_err(io::Error::other)?
 }

@@ -48,7 +48,7 @@ pub fn replay(disk: &dyn Disk, journal: &Journal, flaws: Flaws) -> io::Result<Wa
     let mut replayed = WalReplayReport::default();
     let (mut frames, mut epochs) = (Vec::new(), Vec::new());
     for name in FILES {
-        let bytes = read(disk, name).map_err(in_file(name))?;
+        let bytes = read(disk, name, FILE_BYTES).map_err(in_file(name))?;
         let Some(epoch) = decode_headers(&bytes) else {
             replayed
                 .damage
@@ -105,6 +105,21 @@ pub fn replay(disk: &dyn Disk, journal: &Journal, flaws: Flaws) -> io::Result<Wa
     Ok(replayed)
 }
 
+/// Returns the files that are missing or have no header, so that [`replay`] cannot tell which records
+/// they had. Blocks.
+///
+/// # Errors
+/// If a disk operation fails.
+#[doc(hidden)]
+pub fn unreadable_files(disk: &dyn Disk) -> io::Result<Vec<&'static str>> {
+    let mut unreadable = Vec::new();
+    for name in FILES {
+        let headers = read(disk, name, HEADERS_BYTES as u64).map_err(in_file(name))?;
+        unreadable.extend(decode_headers(&headers).is_none().then_some(name));
+    }
+    Ok(unreadable)
+}
+
 fn in_file(name: &str) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{name}: {error}"))
 }
@@ -116,13 +131,13 @@ fn open(disk: &dyn Disk, path: &str) -> io::Result<Option<Arc<dyn DiskFile>>> {
     }
 }
 
-fn read(disk: &dyn Disk, name: &str) -> io::Result<Bytes> {
+fn read(disk: &dyn Disk, name: &str, limit: u64) -> io::Result<Bytes> {
     let Some(file) = open(disk, name)? else {
         return Ok(Bytes::new());
     };
     // Reading through the page cache is safe. A frame that exists only in the cache is still valid,
     // and replay syncs its records in their segments.
-    let mut bytes = vec![0; usize::try_from(file.len()?.min(FILE_BYTES)).expect("a constant fits")];
+    let mut bytes = vec![0; usize::try_from(file.len()?.min(limit)).expect("a constant fits")];
     let read = file.read_at(0, &mut bytes)?;
     bytes.truncate(read);
     Ok(bytes.into())
