@@ -15,6 +15,8 @@ const WRITE_RATE_FACTOR: u64 = 4;
 const DELAY_MIN: Duration = Duration::from_micros(200);
 /// Reads are not scheduled further ahead, however many consumers there are.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// The budget applies to the 99th percentile, so writes may be late for this part of a window.
+const LATE_PART: u32 = 100;
 /// After `n` windows within the budget, the limit grows by `n` such parts. It thus takes seconds to
 /// return to the rate that stalled the disk, and little longer to forget a stall with another cause.
 const GROWTH_PART: u64 = 512;
@@ -26,6 +28,7 @@ pub(crate) struct ColdReads {
     /// How long a write may wait for the disk.
     pub(crate) budget: Duration,
     calm_windows: u64,
+    last_sync: Duration,
     unused_windows: u32,
     window: Window,
     /// The mean duration of a sync while reads are near their lowest limit or below it.
@@ -42,7 +45,8 @@ struct Window {
     sync_time: Duration,
     /// The sum of the syncs' squared seconds.
     sync_squares: f64,
-    longest_sync: Duration,
+    /// The time during which an arriving write exceeded the budget.
+    late: Duration,
     written_bytes: u64,
     read_bytes: u64,
 }
@@ -52,7 +56,9 @@ impl ColdReads {
         self.window.syncs += 1;
         self.window.sync_time += took;
         self.window.sync_squares += took.as_secs_f64().powi(2);
-        self.window.longest_sync = self.window.longest_sync.max(took);
+        // A write waits for the rest of the sync in progress, and then for its own.
+        let previous = std::mem::replace(&mut self.last_sync, took);
+        self.window.late += (previous + took).saturating_sub(self.budget).min(previous);
         self.window.written_bytes += bytes;
         self.adjust(now);
     }
@@ -98,8 +104,8 @@ impl ColdReads {
             *usual = (*usual * 7 + mean) / 8;
         }
 
-        // A write waits for the sync in progress, and then for its own.
-        let is_late = window.longest_sync + mean > self.budget;
+        // So few reads are not the cause, and say nothing about what the disk can take.
+        let is_late = window.late > elapsed / LATE_PART && read_rate >= lowest / 2;
         if is_late && mean > *usual + DELAY_MIN.max(*usual / 2) {
             (self.limit, self.calm_windows) = (Some(lowest.max(read_rate / 4 * 3)), 0);
         } else if let Some(limit) = self.limit {
@@ -190,9 +196,28 @@ mod tests {
     }
 
     #[test]
+    fn stalls_before_the_first_read_do_not_limit_a_backlog() {
+        let mut policy = policy();
+        (0..=250).for_each(|step| policy.synced(STEP * step, SYNC, 1000));
+        (251..=500).for_each(|step| policy.synced(STEP * step, STALL, 1000));
+        assert_eq!(policy.limit, None);
+    }
+
+    #[test]
+    fn stalls_that_delay_under_a_percent_of_the_writes_do_not_limit_reads() {
+        let syncs = std::cell::Cell::new(0_u32);
+        let rate = drain(|_| {
+            let is_stalled = syncs.replace(syncs.get() + 1) % 500 == 499;
+            Some((if is_stalled { STEP * 21 } else { SYNC }, 1000))
+        });
+        assert_eq!(rate, 1000);
+    }
+
+    #[test]
     fn the_first_read_does_not_wait_and_no_read_waits_long() {
         let mut policy = policy();
         (0..=250).for_each(|step| policy.synced(STEP * step, SYNC, 1000));
+        policy.pause_before(WINDOW, 8 << 20);
         (251..=500).for_each(|step| policy.synced(STEP * step, STALL, 1000));
         let pauses = [(); 100].map(|()| policy.pause_before(WINDOW * 2, 1 << 20));
         assert_eq!((pauses[0], pauses[99]), (Duration::ZERO, PAUSE_MAX));
