@@ -164,6 +164,9 @@ pub struct Metrics {
     pub produce_duplicate_batches: Counter,
     fetch_bytes: Counter,
     flushes: FlushMetrics,
+    /// The seconds for which consumers' reads were held back for the producers' latency budget.
+    #[doc(hidden)]
+    pub read_pauses: Counter<f64, AtomicU64>,
     /// The number of times retention or DeleteRecords advanced a log start offset.
     pub log_start_moves: Counter,
     /// Writes rejected because the disk was full.
@@ -291,6 +294,9 @@ impl Metrics {
 
         let flushes = FlushMetrics::new(&mut registry);
         let log = registry.sub_registry_with_prefix("log");
+        let read_pauses = Counter::default();
+        let help = "Time for which reads of backlogs were held back for the write latency budget";
+        log.register_with_unit("read_pause", help, Unit::Seconds, read_pauses.clone());
         let log_start_moves = counter(
             log,
             "start_offset_advances",
@@ -338,6 +344,7 @@ impl Metrics {
             produce_duplicate_batches,
             fetch_bytes,
             flushes,
+            read_pauses,
             partitions_resting,
             log_start_moves,
             storage_full,

@@ -203,7 +203,9 @@ impl Flusher {
     /// not to delay syncs.
     #[must_use]
     pub fn pause_before_read(&self, bytes: u64) -> Duration {
-        self.pacer.pause_before_read(bytes)
+        let pause = self.pacer.pause_before_read(bytes);
+        self.metrics.read_pauses.inc_by(pause.as_secs_f64());
+        pause
     }
 
     /// Returns how long the disk has spent on paced work.
@@ -566,7 +568,8 @@ impl LogFlusher {
             if !self.begin().is_some_and(|flush| self.sync(flush)) {
                 return;
             }
-            if self.queue_if_small(self.lock().dirty_bytes).is_some() {
+            let bytes = self.lock().dirty_bytes;
+            if self.queue_if_small(bytes).is_some() {
                 break;
             }
         }
