@@ -376,7 +376,7 @@ impl Partitions {
         if look.unserved.get_or_insert_with(Instant::now).elapsed() < LEADERLESS_TIMEOUT {
             return Err("the surviving replicas may be about to elect a leader".to_owned());
         }
-        match best_survivor(&ends) {
+        match best_survivor(&ends, loss.reason == RecoveryReason::GivenUp) {
             Some(best) if best == self.node.me() => Ok(ends[&best].last),
             // A follower would defer to this leader. The controller accepts only one recovery.
             Some(best) if is_stalled && ends[&best].last == ends[&me.broker].last => {
@@ -477,9 +477,10 @@ fn log_recovery(partition: PartitionId, why: RecoveryReason, last: Option<LogId>
 }
 
 /// Returns the broker with the most up-to-date log (by term, then index), among those that have
-/// every entry known to be committed.
-fn best_survivor(ends: &BTreeMap<BrokerId, End>) -> Option<BrokerId> {
-    let whole = ends.iter().filter(|(_, end)| end.holds);
+/// every entry known to be committed. If none has, and an operator has accepted a loss, all count.
+fn best_survivor(ends: &BTreeMap<BrokerId, End>, accepts_loss: bool) -> Option<BrokerId> {
+    let takes_any = accepts_loss && ends.values().all(|end| !end.holds);
+    let whole = ends.iter().filter(|(_, end)| end.holds || takes_any);
     let order = |end: &End| end.last.map(|last| (last.term, last.index));
     whole
         .max_by_key(|(broker, end)| (order(end), std::cmp::Reverse(**broker)))
@@ -507,7 +508,17 @@ mod tests {
 
     fn best_of(ends: &[End]) -> Option<i32> {
         let ends = (1..).map(BrokerId).zip(ends.iter().copied()).collect();
-        best_survivor(&ends).map(|broker| broker.0)
+        best_survivor(&ends, false).map(|broker| broker.0)
+    }
+
+    #[test]
+    fn an_accepted_loss_does_not_wait_for_a_committed_entry_that_no_log_has() {
+        for (holds, best) in [(false, 2), (true, 1)] {
+            let ends = (1..)
+                .map(BrokerId)
+                .zip([end((1, 5), holds), end((1, 9), false)]);
+            assert_eq!(best_survivor(&ends.collect(), true), Some(BrokerId(best)));
+        }
     }
 
     #[test]
