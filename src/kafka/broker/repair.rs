@@ -129,8 +129,10 @@ pub fn repair(disk: &Arc<dyn Disk>, wanted: &RepairOptions) -> Result<RepairRepo
         apply: wanted.apply && has_wal.is_ok(),
         ..wanted.clone()
     };
+    let mut forgets_silently = false;
     if has_wal.unwrap_or(false) {
         let journal = Journal::open(Arc::clone(disk)).map_err(RepairError::Journal)?;
+        forgets_silently = journal.witness().is_none() && wal::check_files(disk).is_err();
         let replayed = match wanted.apply {
             true => wal::replay_accepting_loss(disk, &journal)?,
             false => wal::replay(disk, &journal, Flaws::NONE)?,
@@ -152,6 +154,13 @@ pub fn repair(disk: &Arc<dyn Disk>, wanted: &RepairOptions) -> Result<RepairRepo
     };
     let controller = examined(PartitionId::CONTROLLER)?;
     let topics = replay_controller_log(&controller, state(PartitionId::CONTROLLER))?;
+    if forgets_silently && topics.brokers().nth(1).is_some() {
+        report.problems.push(
+            "below cluster version 17, this broker would vote as if it had lost nothing: start it \
+             only while all other brokers are running, and keep them running until it has caught up"
+                .to_owned(),
+        );
+    }
     let chosen = select_partitions(disk, &topics, wanted)?;
 
     // Corrupt ranges of a replicated log may still be recoverable from other replicas, so discard
