@@ -237,12 +237,6 @@ impl Health {
         let mut all = summary.listed;
         // The user's topics come first, so that internal ones do not push them out of a short list.
         all.sort_by_cached_key(|it| (is_internal(&it.topic), it.topic.clone(), it.partition));
-        let is_led = |partition: &Partition| {
-            brokers
-                .get(&partition.leader)
-                .is_some_and(|leader| leader.is_up)
-        };
-        let (led, leaderless): (Vec<_>, Vec<_>) = all.into_iter().partition(is_led);
         // A replica that a reassignment is still adding does not make the partition
         // under-replicated.
         let adding: BTreeMap<_, _> = moves
@@ -255,6 +249,16 @@ impl Health {
             brokers.is_some_and(|brokers| brokers.contains(broker))
         };
         let lacks = |it: &Partition| it.missing().any(|broker| !is_added(it, &broker));
+        let is_up = |broker: &i32| brokers.get(broker).is_some_and(|it| it.is_up);
+        for partition in &mut all {
+            // An idle leader keeps its claim without a majority, although it can serve nothing.
+            let voters = (partition.replicas.iter()).filter(|it| !is_added(partition, it));
+            let lost = (voters.clone()).filter(|it| !is_up(it) || partition.offline.contains(it));
+            if 2 * lost.count() >= voters.count().max(1) {
+                partition.leader = -1;
+            }
+        }
+        let (led, leaderless): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| is_up(&it.leader));
 
         Self {
             cluster_id: cluster.cluster_id.to_string(),

@@ -323,3 +323,11 @@ fn the_version_line_considers_the_releases_of_all_brokers() {
         assert!(summary.contains(text), "{summary}");
     }
 }
+
+#[test]
+fn an_idle_leader_without_a_majority_counts_as_no_leader() {
+    let cluster = cluster(1, &[(1, false), (2, true), (3, true)]);
+    let health = Health::of(&cluster, vec![partition(0, 1, &[1])], Default::default());
+    assert_eq!(health.leaderless, [partition(0, -1, &[1])]);
+    assert_eq!(health.under_replicated, []);
+}
