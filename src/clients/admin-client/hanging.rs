@@ -103,7 +103,9 @@ pub async fn find(
     if let Some(name) = scope.topic {
         // Fail immediately on a mistyped topic or partition instead of retrying.
         group_by_leader(
-            &client.topic(name, false).await?,
+            &client
+                .topic_with_leaders(name, false, Some(scope.partition.as_slice()))
+                .await?,
             scope.partition.as_slice(),
         )?;
     }

@@ -355,13 +355,24 @@ impl Client {
         name: &'a str,
         create: bool,
     ) -> BoxFuture<'a, Result<MetadataResponseTopic, ClientError>> {
+        self.topic_with_leaders(name, create, None)
+    }
+
+    /// Like [`Self::topic`], but if `needed` is given, only those partitions must have a leader.
+    #[doc(hidden)]
+    pub fn topic_with_leaders<'a>(
+        &'a mut self,
+        name: &'a str,
+        create: bool,
+        needed: Option<&'a [i32]>,
+    ) -> BoxFuture<'a, Result<MetadataResponseTopic, ClientError>> {
         Box::pin(async move {
             let mut retry = Retry::new(self.timeout, |error: &ClientError| {
                 let is_unknown = error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
                 error.is_retriable() && (create || !is_unknown)
             });
             loop {
-                match self.try_topic(name, create).await {
+                match self.try_topic(name, create, needed).await {
                     Ok(topic) => return Ok(topic),
                     Err(error) => retry.pause(error).await?,
                 }
@@ -373,6 +384,7 @@ impl Client {
         &mut self,
         name: &str,
         create: bool,
+        needed: Option<&[i32]>,
     ) -> Result<MetadataResponseTopic, ClientError> {
         let response = self.metadata(Some(&[name]), create).await?;
         let broker = self.first.broker();
@@ -400,7 +412,8 @@ impl Client {
         let leaderless = topic
             .partitions
             .iter()
-            .find(|partition| !self.brokers.contains_key(&partition.leader_id));
+            .filter(|partition| !self.brokers.contains_key(&partition.leader_id))
+            .find(|partition| needed.is_none_or(|it| it.contains(&partition.partition_index)));
         match leaderless {
             Some(partition) => Err(ClientError::NoLeader {
                 topic: name.to_owned(),

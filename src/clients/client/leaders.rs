@@ -65,7 +65,7 @@ impl Client {
             }
             sleep(RETRY_DELAY).await;
             let name = topic.name.clone().unwrap_or_default();
-            if let Ok(newer) = self.try_topic(&name, false).await {
+            if let Ok(newer) = self.try_topic(&name, false, Some(partitions)).await {
                 topic = Cow::Owned(newer);
             }
         }

@@ -267,9 +267,16 @@ impl Sender {
                     return Err(trouble);
                 }
                 sleep(RETRY_PAUSE).await;
-                self.topic = self.client.topic(&self.name, false).await?;
+                self.find_leaders(&Vec::from_iter(left.keys().copied()))
+                    .await?;
             }
         })
+    }
+
+    async fn find_leaders(&mut self, partitions: &[i32]) -> Result<(), ClientError> {
+        let found = (self.client).topic_with_leaders(&self.name, false, Some(partitions));
+        self.topic = found.await?;
+        Ok(())
     }
 
     /// Sends the batches in `left` to their leaders and removes the acknowledged ones. Returns
@@ -280,6 +287,9 @@ impl Sender {
         until: &mut Instant,
     ) -> Result<Option<ClientError>, ClientError> {
         let partitions: Vec<i32> = left.keys().copied().collect();
+        if let Err(ClientError::NoLeader { .. }) = group_by_leader(&self.topic, &partitions) {
+            self.find_leaders(&partitions).await?;
+        }
         let mut errors = Vec::new();
         let mut asked = Vec::new();
         for (leader, partitions) in group_by_leader(&self.topic, &partitions)? {

@@ -117,7 +117,7 @@ impl Pooled for Producer {}
 
 async fn open(mut client: Client, name: &str, may_create: bool) -> ApiResult<Producer> {
     let topic = client
-        .topic(name, may_create)
+        .topic_with_leaders(name, may_create, Some(&[]))
         .await
         .map_err(|error| match error.code() {
             Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => topics::not_found(name),

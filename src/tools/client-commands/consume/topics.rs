@@ -126,7 +126,8 @@ impl Topics {
                 continue;
             }
             // This waits for the leaders, or returns the topic's error.
-            match client.topic(name, false).await {
+            let needed = self.selection.partitions(name);
+            match client.topic_with_leaders(name, false, needed).await {
                 Err(error)
                     if self.has_patterns()
                         && error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {}

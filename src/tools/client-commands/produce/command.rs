@@ -64,7 +64,8 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     } else {
         None
     };
-    let topic = find_or_create(&mut client, &access).await?;
+    let only = args.partition.as_ref().map(std::slice::from_ref);
+    let topic = find_or_create(&mut client, &access, only).await?;
     let has_times = args.shape.json && !args.shape.new_timestamps;
     let times = if has_times {
         TimestampWarnings::of(&mut client, &args.topic).await

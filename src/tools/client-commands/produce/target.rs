@@ -16,9 +16,10 @@ use super::denial::Access;
 pub(super) async fn find_or_create(
     client: &mut Client,
     access: &Access<'_>,
+    partitions: Option<&[i32]>,
 ) -> Result<MetadataResponseTopic, Failure> {
     let name = access.topic;
-    match client.topic(name, false).await {
+    match client.topic_with_leaders(name, false, partitions).await {
         Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {}
         found => return found.map_err(|error| access.explain("write to", error)),
     }

@@ -38,7 +38,8 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut topics = Vec::new();
     for name in &args.topics {
         check_keeps_groups(name)?;
-        let now = client.topic(name, false).await?.partitions.len();
+        let topic = client.topic_with_leaders(name, false, Some(&[])).await?;
+        let now = topic.partitions.len();
         let now = i32::try_from(now).expect("protocol array lengths fit in an i32");
         let count = args
             .total

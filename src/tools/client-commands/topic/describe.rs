@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_table, print_text};
 use ottla_cli_common::value;
 use ottla_client::{Client, ClientError, ListedOffset, OffsetSpec, SOURCE_TOPIC};
@@ -15,6 +16,8 @@ use super::list::replicas;
 use super::usage::{self, TopicUsage};
 use crate::figures;
 
+/// How long to wait for leaders, as after the creation of the topic.
+const ELECTION_TIME: std::time::Duration = std::time::Duration::from_secs(2);
 /// The config source codes of DescribeConfigs (KIP-226) and their names.
 const SOURCES: [(i8, &str); 6] = [
     (1, "topic"),
@@ -83,8 +86,22 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 }
 
 async fn describe(client: &mut Client, name: &str) -> Result<TopicDescription, ClientError> {
-    let topic = client.topic(name, false).await?;
-    let partitions: Vec<i32> = topic
+    let topic = match tokio::time::timeout(ELECTION_TIME, client.topic(name, false)).await {
+        Err(_) | Ok(Err(ClientError::NoLeader { .. })) => {
+            client.disconnect();
+            client.topic_with_leaders(name, false, Some(&[])).await?
+        }
+        Ok(found) => found?,
+    };
+    let mut led = topic.clone();
+    (led.partitions).retain(|it| client.brokers().contains_key(&it.leader_id));
+    let is_whole = led.partitions.len() == topic.partitions.len();
+    if !is_whole {
+        notice!(
+            "ottla: warning: some partitions of {name} have no leader, so their offsets are unknown"
+        );
+    }
+    let partitions: Vec<i32> = led
         .partitions
         .iter()
         .map(|partition| partition.partition_index)
@@ -96,12 +113,12 @@ async fn describe(client: &mut Client, name: &str) -> Result<TopicDescription, C
         .list_offsets(&topic, &partitions, OffsetSpec::End)
         .await?;
     let configs = client.topic_configs(None, name).await?;
-    let compaction = compaction::fetch_statuses(client, &topic).await?;
+    let compaction = compaction::fetch_statuses(client, &led).await?;
     let mut usage = TopicUsage::of(&usage::fetch(client, Some(&[name])).await, name);
     // Count the messages from the offsets that are shown, so that the two agree.
     let spans = start.values().zip(end.values());
     let spans = spans.map(|(start, end)| u64::try_from(end.offset - start.offset).unwrap_or(0));
-    usage.messages = Some(spans.fold(0, u64::saturating_add));
+    usage.messages = is_whole.then(|| spans.fold(0, u64::saturating_add));
     Ok(TopicDescription {
         topic,
         start,

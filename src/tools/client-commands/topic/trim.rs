@@ -52,7 +52,10 @@ pub struct Args {
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     impact::check_trim_position(args.before)?;
     let mut client = args.consent.connect(&args.connect).await?;
-    let topic = client.topic(&args.topic, false).await?;
+    let needed = Some(&args.partitions[..]).filter(|it| !it.is_empty());
+    let topic = client
+        .topic_with_leaders(&args.topic, false, needed)
+        .await?;
     let partitions = match args.partitions.is_empty() {
         true => topic
             .partitions
@@ -77,7 +80,9 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     }
 
     // The leaders may have changed in the meantime.
-    let topic = client.topic(&args.topic, false).await?;
+    let topic = client
+        .topic_with_leaders(&args.topic, false, needed)
+        .await?;
     let mut results: BTreeMap<i32, (ErrorCode, i64)> = BTreeMap::new();
     for (leader, partitions) in group_by_leader(&topic, &partitions)? {
         let wanted = |index: i32| DeleteRecordsPartition {

@@ -168,7 +168,9 @@ async fn write_marker(
 ) -> Result<(), ClientError> {
     let (topic, partition, producer_id) =
         (start.topic.as_str(), start.partition, producer.producer_id);
-    let leaders = group_by_leader(&client.topic(topic, false).await?, &[partition])?;
+    let only = [partition];
+    let found = client.topic_with_leaders(topic, false, Some(&only)).await?;
+    let leaders = group_by_leader(&found, &only)?;
     let (leader, partition_indexes) = leaders
         .into_iter()
         .next()
