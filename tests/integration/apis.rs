@@ -1,5 +1,6 @@
 //! Tests each API against one in-process broker, over a socket and with Ottla's own codec.
 
+mod apply;
 mod broker_commands;
 mod broker_configs;
 mod compaction;

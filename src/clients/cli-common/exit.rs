@@ -17,6 +17,8 @@ pub enum Exit {
     NotFound = 4,
     /// 5: a check found no problem, but could not read everything.
     Incomplete = 5,
+    /// 6: a dry run of `ottla apply` found differences.
+    Drift = 6,
     /// 70: the broker hit a bug or hung, and terminated itself (`EX_SOFTWARE`). Restart the broker.
     Broken = 70,
     /// 74: a write or sync failed, or the data directory is gone (`EX_IOERR`). Check the disk

@@ -56,7 +56,7 @@ mod tests {
     /// Commands that can delete or skip records, or remove state that cannot be set again from what
     /// remains. Each line has a parent command and its subcommands.
     const DESTRUCTIVE: &str = "
-        : repair
+        : apply repair
         acl: delete
         bench: produce latency transactions
         bench groups: commit heartbeat join fill crowd

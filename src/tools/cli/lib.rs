@@ -34,8 +34,8 @@ use ottla_cli_common::notice;
 use ottla_cli_common::output::print_text;
 use ottla_client_commands::hints::Hints;
 use ottla_client_commands::{
-    acl, broker, consume, group, link, migrate, partition, produce, profile, queue, quota, schema,
-    top, topic, txn, user,
+    acl, apply, broker, consume, group, link, migrate, partition, produce, profile, queue, quota,
+    schema, top, topic, txn, user,
 };
 
 /// A distributed event-streaming broker that speaks the Apache Kafka protocol.
@@ -61,6 +61,7 @@ enum Command {
     User(user::Args),
     Acl(acl::Args),
     Quota(quota::Args),
+    Apply(apply::Args),
     Produce(Box<produce::Args>),
     Consume(Box<consume::Args>),
     Top(top::Args),
@@ -180,6 +181,7 @@ pub fn run_with_version(
         Command::Consume(args) => consume::run(&args),
         Command::Top(args) => top::run(&args),
         Command::Link(args) => link::run(&args),
+        Command::Apply(args) => apply::run(&args),
         Command::Migrate(args) => migrate::run(&args),
         Command::Bench(args) => ottla_bench::run(&args),
         Command::Profile(args) => profile::run(&args),

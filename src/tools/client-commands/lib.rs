@@ -2,6 +2,7 @@
 //! public module has a subcommand's `Args` and its `run`.
 
 pub mod acl;
+pub mod apply;
 pub mod broker;
 pub mod consume;
 mod figures;

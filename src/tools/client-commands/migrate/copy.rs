@@ -3,7 +3,7 @@
 mod access;
 mod groups;
 mod results;
-mod topics;
+pub(super) mod topics;
 
 use clap::ValueEnum;
 use ottla_cli_common::connect::{Connect, Failure, Format};

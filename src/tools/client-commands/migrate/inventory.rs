@@ -50,8 +50,8 @@ pub(super) struct Topic {
 
 /// The configs of a topic or group.
 #[derive(Debug, Default)]
-pub(super) struct Configs {
-    pub(super) overrides: Values,
+pub(crate) struct Configs {
+    pub(crate) overrides: Values,
     /// Shared, because most topics inherit the same values.
     pub(super) inherited: Rc<Values>,
 }
@@ -130,7 +130,7 @@ impl Part {
 }
 
 /// Formats an ACL, such as `Allow User:ann Read on Topic orders*`.
-pub(super) fn describe_acl(acl: &AclCreation) -> String {
+pub(crate) fn describe_acl(acl: &AclCreation) -> String {
     let named = |name: Option<&str>, code: i8| name.map_or(format!("code {code}"), str::to_owned);
     let (permission, operation, kind) = (acl.permission_type, acl.operation, acl.resource_type);
     let permission = named(
@@ -155,7 +155,7 @@ pub(super) fn describe_acl(acl: &AclCreation) -> String {
 }
 
 /// Formats the entity of a quota, such as `client-id=<default> user=ann`.
-pub(super) fn describe_entity(entity: &[EntityData]) -> String {
+pub(crate) fn describe_entity(entity: &[EntityData]) -> String {
     let parts = entity.iter().map(|part| {
         let name = part.entity_name.as_deref().unwrap_or("<default>");
         format!("{}={name}", part.entity_type)

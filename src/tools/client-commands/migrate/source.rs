@@ -396,7 +396,7 @@ fn configs_request(resource_type: i8, names: &[String]) -> DescribeConfigsReques
 }
 
 /// Returns the configs of topics or groups, or the error for each.
-pub(super) async fn describe_configs(
+pub(crate) async fn describe_configs(
     client: &mut Client,
     resource_type: i8,
     names: &[String],

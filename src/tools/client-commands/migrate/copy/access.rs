@@ -2,19 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin_client::acls::describe_acls;
+use ottla_admin_client::acls::{create_acls, describe_acls};
 use ottla_admin_client::impact::abbreviated;
 use ottla_admin_client::links::topics::fence_of;
 use ottla_admin_client::{links, quotas, rules};
 use ottla_base::printable::shown;
 use ottla_cli_common::notice;
 use ottla_client::{Client, ClientError};
+use ottla_protocol::messages::AlterClientQuotasRequest;
 use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
 use ottla_protocol::messages::create_acls::AclCreation;
 use ottla_protocol::messages::describe_client_quotas::EntityData;
-use ottla_protocol::messages::{AlterClientQuotasRequest, CreateAclsRequest};
 use ottla_protocol::value::Text;
-use ottla_state::access::Permission;
 
 use super::results::{Kind, Outcome, Results};
 use crate::migrate::compatibility::{has_host_name, why_rejected};
@@ -115,23 +114,9 @@ pub(super) async fn copy_acls(
         );
     }
 
-    // Deny ACLs go first, so that an interrupted copy allows nothing that the source denies.
-    missing.sort_by_key(|acl| acl.permission_type != Permission::Deny.code());
-    for acls in missing.chunks(ENTRIES_PER_REQUEST) {
-        let request = CreateAclsRequest {
-            creations: acls.to_vec(),
-        };
-        for (acl, it) in acls
-            .iter()
-            .zip(target.call_controller(&request).await?.results)
-        {
-            results.add_response(
-                Kind::Acls,
-                describe_acl(acl),
-                it.error_code,
-                it.error_message.as_deref(),
-            );
-        }
+    for (acl, it) in create_acls(target, missing).await? {
+        let message = it.error_message.as_deref();
+        results.add_response(Kind::Acls, describe_acl(&acl), it.error_code, message);
     }
     Ok(())
 }

@@ -245,7 +245,7 @@ async fn create_batch(
     Ok(())
 }
 
-async fn create(
+pub(crate) async fn create(
     target: &mut Client,
     topics: Vec<CreatableTopic>,
     validate_only: bool,

@@ -1,0 +1,118 @@
+//! `ottla apply`: makes a cluster's topics, users, ACLs and quotas match a file (decision 47).
+
+mod access;
+mod file;
+mod plan;
+mod topics;
+
+use std::path::PathBuf;
+
+use ottla_admin_client::consent::Consent;
+use ottla_cli_common::connect::{self, Connect, Failure, Format};
+use ottla_cli_common::exit::Exit;
+use ottla_cli_common::output::{print_json, print_text};
+use ottla_cli_common::value;
+use ottla_client::Client;
+
+use self::file::Definitions;
+use self::plan::{Kind, Plan};
+
+/// Make the topics, users, ACLs and quotas match a file.
+///
+/// Prints a plan, and then makes its changes. Nothing is changed if a step is refused. Nothing is
+/// deleted without --prune, and no topic keeps fewer records than before without --allow-loss.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  ottla apply -f cluster.toml --dry-run\n  ottla apply -f cluster.toml \
+                  --prune acls,quotas\n\nExit codes: 0 the cluster matches the file, 1 a step was \
+                  refused or failed, 2 the file is invalid, 3 no broker responded, 6 a dry run found \
+                  differences."
+)]
+pub struct Args {
+    /// The definitions, as TOML or JSON.
+    #[arg(short, long, value_name = "FILE")]
+    file: PathBuf,
+    /// Delete what the file does not list, of these kinds. `configs` are the overrides of its topics.
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',', value_parser = value::keyword::<Kind>())]
+    prune: Vec<Kind>,
+    /// Allow config changes that delete records of these topics, such as a shorter retention.
+    #[arg(long, value_name = "TOPIC,...", value_delimiter = ',', value_parser = value::topic)]
+    allow_loss: Vec<String>,
+    /// The output format.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// Runs `ottla apply`.
+#[must_use]
+pub fn run(args: &Args) -> Exit {
+    let mut has_drift = false;
+    match connect::run(async { apply(args).await.map(|it| has_drift = it) }) {
+        Exit::Done if has_drift => Exit::Drift,
+        exit => exit,
+    }
+}
+
+async fn make_plan(client: &mut Client, file: &Definitions, args: &Args) -> Result<Plan, Failure> {
+    let mut plan = Plan::default();
+    let prunes = |kind| args.prune.contains(&kind);
+    if let Some(wanted) = &file.topics {
+        let options = topics::Options {
+            prunes: prunes(Kind::Topics),
+            prunes_configs: prunes(Kind::Configs),
+            allow_loss: &args.allow_loss,
+        };
+        Box::pin(topics::plan(client, wanted, &options, &mut plan)).await?;
+    }
+    if let Some(wanted) = &file.users {
+        Box::pin(access::plan_users(
+            client,
+            wanted,
+            prunes(Kind::Users),
+            &mut plan,
+        ))
+        .await?;
+    }
+    if let Some(wanted) = &file.acls {
+        access::plan_acls(client, wanted, prunes(Kind::Acls), &mut plan).await?;
+    }
+    if let Some(wanted) = &file.quotas {
+        access::plan_quotas(client, wanted, prunes(Kind::Quotas), &mut plan).await?;
+    }
+    Box::pin(plan.validate(client)).await?;
+    Ok(plan)
+}
+
+/// Returns whether differences remain.
+async fn apply(args: &Args) -> Result<bool, Failure> {
+    let file = Definitions::read(&args.file).map_err(Failure::Usage)?;
+    // An empty or truncated file must not delete everything.
+    if let Some(kind) = args.prune.iter().find(|it| !file.has(**it)) {
+        let kind = kind.section();
+        return Err(Failure::Usage(format!(
+            "--prune needs `{kind}` in the file; to delete them all, add an empty one"
+        )));
+    }
+    let mut client = args.consent.connect(&args.connect).await?;
+    let plan = Box::pin(make_plan(&mut client, &file, args)).await?;
+    match args.format {
+        Format::Json => print_json(&plan.json(args.consent.dry_run))?,
+        Format::Table => print_text(&plan.text())?,
+    }
+    if plan.has_refusals() {
+        let why = "nothing was changed, because the steps marked with ! are refused";
+        return Err(Failure::Rejected(why.to_owned()));
+    }
+    if args.consent.dry_run {
+        return Ok(plan.has_drift());
+    }
+    (args
+        .consent
+        .review_effects(&mut client, plan.losses.clone()))
+    .await?;
+    Box::pin(plan.carry_out(&mut client)).await.map(|()| false)
+}

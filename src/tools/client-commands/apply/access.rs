@@ -1,0 +1,163 @@
+//! Plans the users, ACLs and quotas of `ottla apply`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_admin_client::{quotas, rules, users};
+use ottla_client::{Client, ClientError, Login};
+use ottla_config::Mechanism;
+use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
+use ottla_protocol::messages::describe_client_quotas::EntityData;
+use ottla_state::access::Acl;
+
+use super::file::Entity;
+use super::plan::{Action, Plan, Verb};
+use crate::migrate::{describe_acl, describe_entity};
+
+pub(super) async fn plan_users(
+    client: &mut Client,
+    wanted: &BTreeMap<String, String>,
+    prunes: bool,
+    plan: &mut Plan,
+) -> Result<(), ClientError> {
+    let present = users::describe(client, None).await?;
+    let present = BTreeSet::from_iter(present.iter().map(|it| it.user.to_string()));
+    for (name, password) in wanted {
+        let (verb, detail) = match present.contains(name) {
+            false => (Verb::Create, ""),
+            true => match Box::pin(accepts(client, name, password)).await? {
+                Some(true) => continue,
+                Some(false) => (Verb::Change, "password"),
+                None => (
+                    Verb::Refresh,
+                    "only a connection with a password can compare passwords",
+                ),
+            },
+        };
+        let action = Action::SetPassword(name.clone(), password.clone());
+        plan.add(verb, &format!("user {name}"), detail.to_owned(), action);
+    }
+    for name in present
+        .iter()
+        .filter(|it| prunes && !wanted.contains_key(*it))
+    {
+        plan.losses
+            .push(format!("delete user {name}, which locks out its clients"));
+        plan.add(
+            Verb::Delete,
+            &format!("user {name}"),
+            String::new(),
+            Action::DeleteUser(name.clone()),
+        );
+    }
+    Ok(())
+}
+
+/// Returns whether the password works, because brokers do not reveal it. That needs a SASL listener.
+async fn accepts(
+    client: &mut Client,
+    user: &str,
+    password: &str,
+) -> Result<Option<bool>, ClientError> {
+    let address = client.any().await?.broker().to_owned();
+    let mut credentials = client.endpoint(&address).credentials;
+    let Some(own) = credentials
+        .login
+        .take()
+        .filter(|it| it.mechanism != Mechanism::OauthBearer)
+    else {
+        return Ok(None);
+    };
+    credentials.login = Some(Login {
+        user: user.to_owned(),
+        secret: password.to_owned(),
+        ..own
+    });
+    match Client::connect(&[address], credentials, client.timeout()).await {
+        Ok(_) => Ok(Some(true)),
+        Err(ClientError::Denied { .. }) => Ok(Some(false)),
+        Err(error) => Err(error),
+    }
+}
+
+pub(super) async fn plan_acls(
+    client: &mut Client,
+    wanted: &BTreeSet<Acl>,
+    prunes: bool,
+    plan: &mut Plan,
+) -> Result<(), ClientError> {
+    let present = BTreeSet::from_iter(rules::fetch(client).await?);
+    let name = |acl| format!("ACL {}", describe_acl(&rules::creation(acl)));
+    for acl in wanted.difference(&present) {
+        plan.add(
+            Verb::Create,
+            &name(acl),
+            String::new(),
+            Action::CreateAcl(acl.clone()),
+        );
+    }
+    for acl in present.difference(wanted).filter(|_| prunes) {
+        plan.losses.push(format!("delete {}", name(acl)));
+        plan.add(
+            Verb::Delete,
+            &name(acl),
+            String::new(),
+            Action::DeleteAcl(acl.clone()),
+        );
+    }
+    Ok(())
+}
+
+pub(super) async fn plan_quotas(
+    client: &mut Client,
+    wanted: &BTreeMap<Entity, BTreeMap<String, f64>>,
+    prunes: bool,
+    plan: &mut Plan,
+) -> Result<(), ClientError> {
+    let (mut present, none) = (BTreeMap::new(), BTreeMap::new());
+    for entry in quotas::describe(client, &[]).await? {
+        let parts = entry.entity.iter().map(|it| {
+            (
+                it.entity_type.to_string(),
+                it.entity_name.as_deref().map(str::to_owned),
+            )
+        });
+        let rates = entry.values.iter().map(|it| (it.key.to_string(), it.value));
+        present.insert(Entity::from_iter(parts), BTreeMap::from_iter(rates));
+    }
+
+    for entity in BTreeSet::from_iter(wanted.keys().chain(present.keys())) {
+        let [old, new] = [&present, wanted].map(|it| it.get(entity).unwrap_or(&none));
+        let (mut details, mut ops) = (Vec::new(), Vec::new());
+        for key in BTreeSet::from_iter(new.keys().chain(old.keys().filter(|_| prunes))) {
+            let (from, to) = (old.get(key), new.get(key));
+            if from != to {
+                let [from_text, to_text] =
+                    [from, to].map(|it| it.map_or("(none)".to_owned(), f64::to_string));
+                details.push(format!("{key} {from_text} -> {to_text}"));
+                ops.push(OpData {
+                    key: key.as_str().into(),
+                    value: to.copied().unwrap_or(0.0),
+                    remove: to.is_none(),
+                });
+            }
+        }
+        let verb = match (old.is_empty(), new.is_empty()) {
+            _ if ops.is_empty() => continue,
+            (true, _) => Verb::Create,
+            (_, true) => Verb::Delete,
+            _ => Verb::Change,
+        };
+        let entity = Vec::from_iter(entity.iter().map(|(kind, name)| EntityData {
+            entity_type: kind.as_str().into(),
+            entity_name: name.as_deref().map(Into::into),
+        }));
+        let object = format!("quota {}", describe_entity(&entity));
+        plan.add(
+            verb,
+            &object,
+            details.join(", "),
+            Action::AlterQuotas(AlterClientQuotasEntry { entity, ops }),
+        );
+    }
+    Ok(())
+}

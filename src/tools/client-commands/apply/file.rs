@@ -1,0 +1,323 @@
+//! Reads and checks the file of `ottla apply`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use ottla_admin_client::{quotas, rules};
+use ottla_cli_common::{config_value, value};
+use ottla_client::read_secret;
+use ottla_config::lenient;
+use ottla_state::access::{Acl, CLUSTER_NAME, Permission, ResourceType};
+use ottla_state::topic_config::Values;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::plan::Kind;
+
+/// A quota's entity: names by type, with `None` for the default.
+pub(super) type Entity = BTreeMap<String, Option<String>>;
+
+/// The contents of the file. A kind that it omits is left alone.
+pub(super) struct Definitions {
+    pub(super) topics: Option<BTreeMap<String, Topic>>,
+    /// Passwords by user name.
+    pub(super) users: Option<BTreeMap<String, String>>,
+    pub(super) acls: Option<BTreeSet<Acl>>,
+    pub(super) quotas: Option<BTreeMap<Entity, BTreeMap<String, f64>>>,
+}
+
+pub(super) struct Topic {
+    pub(super) partitions: Option<i32>,
+    pub(super) replication_factor: Option<i16>,
+    pub(super) configs: Values,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    topics: Option<BTreeMap<String, TopicEntry>>,
+    users: Option<BTreeMap<String, UserEntry>>,
+    acls: Option<Vec<AclEntry>>,
+    quotas: Option<Vec<BTreeMap<String, Value>>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TopicEntry {
+    partitions: Option<i32>,
+    replication_factor: Option<i16>,
+    #[serde(default)]
+    configs: BTreeMap<String, Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct UserEntry {
+    /// Any type, so that an error does not quote it.
+    password: Value,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AclEntry {
+    user: String,
+    operations: Vec<String>,
+    topic: Option<String>,
+    group: Option<String>,
+    transactional_id: Option<String>,
+    host: Option<String>,
+    #[serde(default)]
+    cluster: bool,
+    #[serde(default)]
+    prefix: bool,
+    #[serde(default)]
+    deny: bool,
+}
+
+impl Definitions {
+    pub(super) fn read(path: &Path) -> Result<Self, String> {
+        let read = || {
+            let bytes = std::fs::read(path).map_err(|it| it.to_string())?;
+            let text =
+                lenient::decode(&bytes).map_err(|it| format!("line {}: {}", it.line, it.what))?;
+            Self::parse(&text, path.parent().unwrap_or(Path::new("")))
+        };
+        read().map_err(|why| format!("{}: {why}", path.display()))
+    }
+
+    /// Returns whether the file has the section for a kind.
+    pub(super) fn has(&self, kind: Kind) -> bool {
+        match kind {
+            Kind::Topics | Kind::Configs => self.topics.is_some(),
+            Kind::Users => self.users.is_some(),
+            Kind::Acls => self.acls.is_some(),
+            Kind::Quotas => self.quotas.is_some(),
+        }
+    }
+
+    fn parse(text: &str, directory: &Path) -> Result<Self, String> {
+        let tree: Value = match text.trim_start().starts_with('{') {
+            true => serde_json::from_str(text).map_err(|it| it.to_string())?,
+            // The full error would quote the line, which may have a password.
+            false => toml::from_str(text).map_err(|error| {
+                let before = error
+                    .span()
+                    .and_then(|it| text.get(..it.start))
+                    .unwrap_or("");
+                let line = before.matches('\n').count() + 1;
+                format!("line {line} is not TOML: {}", error.message())
+            })?,
+        };
+        let file: File = serde_path_to_error::deserialize(tree).map_err(|it| it.to_string())?;
+
+        let topic = |(name, it): (String, TopicEntry)| {
+            let within = |why| format!("topics.{name}: {why}");
+            Ok::<_, String>((
+                value::topic(&name).map_err(within)?,
+                it.checked().map_err(within)?,
+            ))
+        };
+        let user = |(name, it): (String, UserEntry)| {
+            let within = |why| format!("users.{name}: {why}");
+            let password = password(&it.password, directory).map_err(within)?;
+            Ok::<_, String>((value::user(&name).map_err(within)?, password))
+        };
+        Ok(Self {
+            topics: (file.topics.map(|it| it.into_iter().map(topic).collect())).transpose()?,
+            users: (file.users.map(|it| it.into_iter().map(user).collect())).transpose()?,
+            acls: file.acls.as_deref().map(acls).transpose()?,
+            quotas: file.quotas.as_deref().map(all_quotas).transpose()?,
+        })
+    }
+}
+
+impl TopicEntry {
+    fn checked(self) -> Result<Topic, String> {
+        if self.partitions.is_some_and(|it| it < 1)
+            || self.replication_factor.is_some_and(|it| it < 1)
+        {
+            return Err("partitions and replication_factor must be at least 1".to_owned());
+        }
+        let mut configs = Values::new();
+        for (name, value) in &self.configs {
+            add_config(&mut configs, name, value)?;
+        }
+        Ok(Topic {
+            partitions: self.partitions,
+            replication_factor: self.replication_factor,
+            configs,
+        })
+    }
+}
+
+/// TOML reads an unquoted `retention.ms` as nested tables, so their keys are joined again.
+fn add_config(configs: &mut Values, name: &str, value: &Value) -> Result<(), String> {
+    let typed = match value {
+        Value::Object(nested) => {
+            let mut entries = nested.iter();
+            return entries
+                .try_for_each(|(key, it)| add_config(configs, &format!("{name}.{key}"), it));
+        }
+        Value::Array(items) => Vec::from_iter(items.iter().map(text)).join(","),
+        Value::Null => return Err(format!("{name} has no value")),
+        other => text(other),
+    };
+    let parsed = config_value::parse_value(name, &typed).map_err(|why| format!("{name}: {why}"))?;
+    match configs.insert(name.to_owned(), parsed) {
+        Some(_) => Err(format!("{name} is set twice")),
+        None => Ok(()),
+    }
+}
+
+fn text(value: &Value) -> String {
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
+}
+
+fn password(place: &Value, directory: &Path) -> Result<String, String> {
+    match place.as_str().and_then(|it| it.split_once(':')) {
+        Some(("file", path)) => read_secret(&directory.join(path)),
+        Some(("env", name)) => {
+            let found =
+                std::env::var(name).map_err(|_| format!("the variable {name} is not set"))?;
+            ottla_client::secret(found.as_bytes()).map_err(|why| format!("{name} {why}"))
+        }
+        _ => Err(
+            "password must be \"file:PATH\" or \"env:VARIABLE\", not the password itself".into(),
+        ),
+    }
+}
+
+fn acls(entries: &[AclEntry]) -> Result<BTreeSet<Acl>, String> {
+    let mut all = BTreeSet::new();
+    for (at, entry) in entries.iter().enumerate() {
+        (entry.add_to(&mut all)).map_err(|why| format!("acls[{at}]: {why}"))?;
+    }
+    Ok(all)
+}
+
+impl AclEntry {
+    fn add_to(&self, all: &mut BTreeSet<Acl>) -> Result<(), String> {
+        let resources = [
+            (ResourceType::Topic, self.topic.as_deref()),
+            (ResourceType::Group, self.group.as_deref()),
+            (
+                ResourceType::TransactionalId,
+                self.transactional_id.as_deref(),
+            ),
+            (ResourceType::Cluster, self.cluster.then_some(CLUSTER_NAME)),
+        ];
+        if self.operations.is_empty() || resources.iter().all(|(_, name)| name.is_none()) {
+            return Err("needs operations, and a topic, group, transactional_id or cluster".into());
+        }
+        for (kind, name) in resources
+            .into_iter()
+            .filter_map(|(kind, it)| Some((kind, it?)))
+        {
+            if name.is_empty() {
+                return Err("a resource's name is empty".into());
+            }
+            if name.ends_with(rules::ALL) && (name != rules::ALL || self.prefix) {
+                return Err("* is only valid on its own: for a prefix, set prefix = true".into());
+            }
+            for operation in &self.operations {
+                all.insert(Acl {
+                    resource_type: kind,
+                    name: name.to_owned(),
+                    pattern: rules::pattern(kind, self.prefix),
+                    principal: rules::principal(&self.user)?,
+                    host: rules::host(self.host.as_deref().unwrap_or(rules::ALL))?,
+                    operation: rules::operation(operation)?,
+                    permission: if self.deny {
+                        Permission::Deny
+                    } else {
+                        Permission::Allow
+                    },
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+fn all_quotas(
+    entries: &[BTreeMap<String, Value>],
+) -> Result<BTreeMap<Entity, BTreeMap<String, f64>>, String> {
+    let mut all = BTreeMap::new();
+    for (at, entry) in entries.iter().enumerate() {
+        let (mut entity, mut rates) = (Entity::new(), BTreeMap::new());
+        for (key, value) in entry {
+            let within = |why| format!("quotas[{at}].{key}: {why}");
+            let kind = key.trim_start_matches("default_");
+            if !["user", "client_id", "ip"].contains(&kind) {
+                let quota = quotas::quota(key).map_err(within)?;
+                rates.insert(
+                    quota.name().to_owned(),
+                    quotas::rate(&text(value)).map_err(within)?,
+                );
+                continue;
+            }
+            let name = match value {
+                Value::Bool(true) if kind != key => None,
+                Value::String(name) if kind == key => Some(name.clone()),
+                _ if kind == key => return Err(within("must be a name".to_owned())),
+                _ => return Err(within("must be true".to_owned())),
+            };
+            entity.insert(kind.replace('_', "-"), name);
+        }
+        if entity.is_empty() || all.insert(entity, rates).is_some() {
+            return Err(format!(
+                "quotas[{at}] needs a user, client_id or ip that no other has"
+            ));
+        }
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<Definitions, String> {
+        Definitions::parse(text, Path::new(""))
+    }
+
+    #[test]
+    fn configs_may_be_dotted_quoted_or_json_and_have_units() {
+        for text in [
+            "[topics.a.configs]\nretention.ms = \"1d\"",
+            "[topics.a]\nconfigs = { \"retention.ms\" = 86400000 }",
+            r#"{"topics": {"a": {"configs": {"retention.ms": "24h"}}}}"#,
+        ] {
+            let topics = parse(text).unwrap().topics.unwrap();
+            assert_eq!(topics["a"].configs["retention.ms"], "86400000", "{text}");
+        }
+    }
+
+    #[test]
+    fn mistakes_are_named_without_quoting_a_password() {
+        for (text, expected) in [
+            ("[topics.a]\npartition = 3", "unknown field `partition`"),
+            (
+                "[users.a]\npassword = \"hunter2\"",
+                "not the password itself",
+            ),
+            ("[users.a]\npassword = hunter2", "line 2 is not TOML"),
+            (
+                "[[acls]]\nuser = \"a\"\noperations = [\"Read\"]",
+                "acls[0]: needs",
+            ),
+            (
+                "[[quotas]]\nproducer_byte_rate = 5",
+                "quotas[0] needs a user",
+            ),
+        ] {
+            let error = parse(text).err().unwrap();
+            assert!(
+                error.contains(expected) && !error.contains("hunter2"),
+                "{error}"
+            );
+        }
+    }
+}
