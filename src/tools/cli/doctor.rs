@@ -23,4 +23,5 @@ mod storage;
 pub use command::{Args, run};
 pub(super) use examine::examine;
 pub(super) use finding::Check;
+pub(crate) use limits::memory_problem;
 pub(super) use output::{json, text};

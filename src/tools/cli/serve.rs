@@ -153,6 +153,9 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
             "using portable fallbacks for Linux's system calls; use Linux in production"
         );
     }
+    if let Some(why) = crate::doctor::memory_problem(&config) {
+        tracing::warn!(why, "the memory limit is too low");
+    }
     let budget = DescriptorBudget {
         limit: raise_descriptor_limit(),
         has_peers: !config.cluster.seeds.is_empty(),

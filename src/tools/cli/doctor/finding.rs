@@ -30,6 +30,7 @@ pub(crate) enum Check {
     Level,
     BrokerCount,
     Replicas,
+    Racks,
     Queues,
     ObjectStore,
     SecurityFiles,

@@ -49,15 +49,30 @@ pub(super) fn gather(broker: &LocalBroker) -> Limits {
         || "/proc/self/cgroup".into(),
         |process| process.file("cgroup"),
     );
-    let of_machine =
-        number(Path::new("/proc/meminfo"), "MemTotal:").map(|kib| (kib << 10, "the machine"));
-    let of_group = group_limit(&groups).map(|bytes| (bytes, "the control group"));
     Limits {
         files: broker.process.as_ref().map_or_else(|| Ok(own()), files_of),
         maps: number(Path::new("/proc/sys/vm/max_map_count"), ""),
-        memory: of_machine
-            .map(|of_machine| of_group.map_or(of_machine, |of_group| of_group.min(of_machine))),
+        memory: memory_limit(&groups),
     }
+}
+
+fn memory_limit(groups: &Path) -> Observation<(u64, &'static str)> {
+    let of_machine = (
+        number(Path::new("/proc/meminfo"), "MemTotal:")? << 10,
+        "the machine",
+    );
+    let of_group = group_limit(groups).map(|bytes| (bytes, "the control group"));
+    Ok(of_group.map_or(of_machine, |of_group| of_group.min(of_machine)))
+}
+
+/// Returns the problem if this process, as a broker without replicas, can run out of memory.
+pub(crate) fn memory_problem(config: &Config) -> Option<String> {
+    let found = memory(
+        memory_limit(Path::new("/proc/self/cgroup")).ok()?,
+        config,
+        0,
+    );
+    (found.severity == Severity::Problem).then_some(found.message)
 }
 
 /// Finds a line of `file` that starts with `words`, and parses the number that follows.

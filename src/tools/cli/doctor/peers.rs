@@ -1,9 +1,9 @@
 //! Checks the cluster: its health, the brokers' clocks and versions, and its fault tolerance.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin_client::health::Health;
-use ottla_config::Config;
+use ottla_admin_client::health::{Broker, Health};
+use ottla_config::{Config, HostPort};
 
 use super::cluster::{Cluster, Peer, PeerReport};
 use super::finding::{Check, Finding, Observation, Severity, abbreviated_list};
@@ -50,6 +50,9 @@ pub(super) fn evaluate(cluster: &Observation<Cluster>, config: Option<&Config>) 
     let mut found = vec![
         Check::Health.of(cluster, |cluster| {
             Check::Health.of(&cluster.health, check_health)
+        }),
+        Check::Racks.of(cluster, |cluster| {
+            Check::Racks.of(&cluster.health, |it| racks(it.brokers.values()))
         }),
         Check::Level.of(cluster, |cluster| {
             Check::Level.of(&cluster.levels, |levels| check_cluster_version(*levels))
@@ -101,6 +104,33 @@ pub(super) fn evaluate(cluster: &Observation<Cluster>, config: Option<&Config>) 
         }
     }
     found
+}
+
+/// Checks that brokers which share a host also share a rack, so that no majority fails with it.
+fn racks<'a>(brokers: impl Iterator<Item = &'a Broker>) -> Finding {
+    let mut hosts: BTreeMap<String, Vec<Option<&str>>> = BTreeMap::new();
+    for broker in brokers {
+        if let Some(address) = broker.address.as_deref().and_then(HostPort::parse) {
+            (hosts.entry(address.host).or_default()).push(broker.rack.as_deref());
+        }
+    }
+    // With a single host, racks change nothing.
+    let has_choice = hosts.len() > 1;
+    hosts.retain(|_, racks| {
+        let is_split = racks.contains(&None) || BTreeSet::from_iter(&*racks).len() > 1;
+        has_choice && racks.len() > 1 && is_split
+    });
+    match hosts.keys().next() {
+        None => Check::Racks.ok("no two brokers on one host can be mistaken for independent ones"),
+        Some(host) => Check::Racks.finding(
+            Severity::Warning,
+            format!(
+                "the brokers on {host} have no rack or different racks, so a partition can have most \
+                 of its replicas on that host"
+            ),
+            "give all brokers of a host the same broker.rack",
+        ),
+    }
 }
 
 fn check_health(health: &Health) -> Finding {
@@ -265,4 +295,27 @@ fn replicas(cluster: &Cluster) -> Vec<Finding> {
     .chain(one)
     .filter_map(finding)
     .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brokers_on_one_of_several_hosts_need_the_same_rack() {
+        for (second, other_host, expected) in [
+            (Some("a"), "b:1", Severity::Ok),
+            (Some("c"), "b:1", Severity::Warning),
+            (None, "b:1", Severity::Warning),
+            (None, "a:3", Severity::Ok),
+        ] {
+            let all = [("a:1", Some("a")), ("a:2", second), (other_host, None)];
+            let brokers = all.map(|(address, rack)| Broker {
+                address: Some(address.to_owned()),
+                rack: rack.map(str::to_owned),
+                ..Broker::default()
+            });
+            assert_eq!(racks(brokers.iter()).severity, expected, "{all:?}");
+        }
+    }
 }
