@@ -105,6 +105,8 @@ impl Profile {
             "--cert and --tls-key",
         );
         let token_url = keys.java("sasl.oauthbearer.token.endpoint.url");
+        // A file that cannot be read counts as no password, because a flag may override it.
+        let password_file = keys.plain("ottla.password.file");
 
         Ok(Self {
             brokers: keys
@@ -119,9 +121,9 @@ impl Profile {
             user: keys
                 .plain("sasl.username")
                 .or_else(|| jaas.remove("username")),
-            password: keys
-                .plain("sasl.password")
-                .or_else(|| jaas.remove("password")),
+            password: (keys.plain("sasl.password"))
+                .or_else(|| jaas.remove("password"))
+                .or_else(|| ottla_client::read_secret(&keys.path(&password_file?)).ok()),
             token_file: token_url.and_then(|url| {
                 Some(keys.path(url.strip_prefix("file://").or(url.strip_prefix("file:"))?))
             }),
