@@ -25,9 +25,9 @@ const fn key(
     Key { section, name, set }
 }
 
-/// A cap on the number of keys, to keep the configuration manageable: 73 general keys, 45
+/// A cap on the number of keys, to keep the configuration manageable: 75 general keys, 45
 /// security keys and 17 keys for the object store.
-const KEYS_MAX: usize = 73 + 45 + 17;
+const KEYS_MAX: usize = 75 + 45 + 17;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// The largest possible request frame, whose length field is a signed 32-bit integer.
@@ -120,6 +120,12 @@ pub(crate) const KEYS: &[Key] = &[
     }),
     key("cluster", "seeds", |c, v| {
         v.addresses().map(|seeds| c.cluster.seeds = seeds)
+    }),
+    key("cluster", "discovery", |c, v| {
+        v.addresses().map(|all| c.cluster.discovery = all)
+    }),
+    key("cluster", "stop_wait_seconds", |c, v| {
+        v.number(0, 86_400).map(|n| c.cluster.stop_wait_seconds = n)
     }),
     key("cluster", "balance", |c, v| {
         v.boolean().map(|yes| c.cluster.balance = yes)

@@ -240,6 +240,10 @@ pub struct Cluster {
     /// The inter-broker addresses used to bootstrap or join the cluster. The list may include this
     /// broker. If it is empty, the broker runs standalone.
     pub seeds: Vec<HostPort>,
+    /// Addresses that lead to any broker of the cluster, at which a starting broker announces itself.
+    pub discovery: Vec<HostPort>,
+    /// For how long a broker that is asked to stop waits until no partition needs it.
+    pub stop_wait_seconds: u32,
     /// Whether replicas are automatically reassigned to brokers that have fewer, such as a newly
     /// added broker.
     pub balance: bool,
@@ -463,6 +467,8 @@ impl Default for Cluster {
             listen: HostPort::new("127.0.0.1", 9192),
             advertise: None,
             seeds: Vec::new(),
+            discovery: Vec::new(),
+            stop_wait_seconds: 0,
             balance: true,
             replace_dead_broker_seconds: 0,
             failure_timeout_ms: 380,

@@ -32,6 +32,7 @@ const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
     ("broker.sync_threads", true, false),
     ("broker.read_threads", true, false),
     ("broker.write_latency_budget_ms", true, false),
+    ("cluster.stop_wait_seconds", true, false),
     ("cluster.replace_dead_broker_seconds", true, false),
     ("cluster.failure_timeout_ms", false, false),
     ("cluster.move_bytes_per_second", true, false),

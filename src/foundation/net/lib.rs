@@ -4,6 +4,10 @@
 //! runs the production broker code on top of it.
 
 mod accepted;
+#[doc(hidden)]
+pub mod hinted;
+#[doc(hidden)]
+pub mod hints;
 pub mod rate_limit;
 pub mod tls_error;
 
@@ -122,6 +126,12 @@ pub trait Network: Send + Sync + 'static {
             let connected = timeout(limit, self.connect(address)).await;
             connected.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, why))?
         })
+    }
+
+    /// Returns the peers' last known IP addresses, if this network uses them.
+    #[doc(hidden)]
+    fn hints(&self) -> Option<&hints::Hints> {
+        None
     }
 }
 
@@ -279,10 +289,7 @@ pub async fn connect(address: &str) -> io::Result<TcpStream> {
     .await
 }
 
-async fn first_to_answer<T, F>(
-    addresses: Vec<SocketAddr>,
-    connect: impl Fn(SocketAddr) -> F,
-) -> io::Result<T>
+async fn first_to_answer<A, T, F>(addresses: Vec<A>, connect: impl Fn(A) -> F) -> io::Result<T>
 where
     F: Future<Output = io::Result<T>>,
 {

@@ -12,6 +12,8 @@ mod compaction;
 mod components;
 mod data_dir_watch;
 pub mod directory;
+#[doc(hidden)]
+pub mod discovery;
 mod disk_report;
 mod env;
 mod error;

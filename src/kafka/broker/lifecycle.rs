@@ -117,7 +117,9 @@ impl Broker {
             security,
             clock,
         };
-        let (parts, port) = startup.join_cluster().await?;
+        let joining = Box::pin(startup.join_cluster());
+        let (parts, port) =
+            crate::discovery::announce_during(&config, &env.network, joining).await?;
         let BrokerComponents {
             home,
             membership,
@@ -170,6 +172,9 @@ impl Broker {
         }
         partitions.archive.await_registration().await;
         listeners.open()?;
+        if let Some(port) = &port {
+            (port.handler.context).get_or_init(|| Arc::downgrade(&context));
+        }
         partitions.node.watch_clients(
             listeners
                 .sockets

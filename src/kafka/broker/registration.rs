@@ -100,6 +100,8 @@ pub(super) struct ClusterHandler {
     transactions: OnceLock<Weak<Transactions>>,
     queues: OnceLock<Weak<Queues>>,
     directories: OnceLock<Arc<Directories>>,
+    pub(super) context: OnceLock<Weak<ottla_server::Context>>,
+    network: Arc<dyn Network>,
 }
 
 /// The open inter-broker port.
@@ -167,6 +169,8 @@ impl InterBrokerPort {
             transactions: OnceLock::new(),
             queues: OnceLock::new(),
             directories: OnceLock::new(),
+            context: OnceLock::new(),
+            network: Arc::clone(&env.network),
         };
         let handler = Arc::new(handler);
 
@@ -360,6 +364,19 @@ impl ClusterHandler {
 impl MembershipHandler for ClusterHandler {
     fn called(&self, cluster: &str) {
         *self.called.lock() = Some(cluster.to_owned());
+    }
+
+    fn record_caller(&self, address: &str, ip: std::net::IpAddr) {
+        if let Some(hints) = self.network.hints() {
+            hints.record_caller(address, ip);
+        }
+    }
+
+    fn serve_tunnel(&self, connection: ottla_net::Connection) -> BoxFuture<'_, ()> {
+        match self.context.get().and_then(Weak::upgrade) {
+            Some(context) => ottla_server::tunnel::serve(context, connection),
+            None => Box::pin(async {}),
+        }
     }
 
     fn hello(&self, from: Introduction) -> HelloResponse {

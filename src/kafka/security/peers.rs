@@ -98,6 +98,10 @@ impl Network for SecureNetwork {
         self.connect_within(address, Duration::MAX)
     }
 
+    fn hints(&self) -> Option<&ottla_net::hints::Hints> {
+        self.0.network.hints()
+    }
+
     fn connect_within<'a>(
         &'a self,
         address: &'a str,

@@ -71,7 +71,11 @@ impl Session {
         first: BrokerEndpoint,
     ) -> Option<BrokerEndpoint> {
         let name = &self.listener.config.name;
-        let (host, port) = if first.id == context.broker {
+        let peer;
+        let (host, port) = if name == crate::listener::TUNNEL {
+            peer = HostPort::parse(&controller.broker(first.id)?.endpoints.as_ref()?.cluster)?;
+            (&peer.host, peer.port)
+        } else if first.id == context.broker {
             let HostPort { host, port } = &self.listener.advertised;
             (host, *port)
         } else if let Some(all) = controller.access().listeners.get(&first.id) {

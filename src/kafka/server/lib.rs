@@ -33,6 +33,8 @@ pub mod session;
 mod stop;
 pub mod telemetry;
 pub mod throttle;
+#[doc(hidden)]
+pub mod tunnel;
 
 use std::future::poll_fn;
 use std::io;

@@ -5,6 +5,9 @@ use std::sync::atomic::AtomicUsize;
 
 use ottla_config::{HostPort, IpNet, Listener};
 
+/// The name of the listener and of the user of a broker's own requests. No configured listener can have it.
+pub(crate) const TUNNEL: &str = "(broker)";
+
 /// One of this broker's listeners.
 #[derive(Debug)]
 pub struct OpenListener {

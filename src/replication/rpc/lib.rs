@@ -18,6 +18,8 @@ mod messages;
 pub mod port;
 pub mod queue_calls;
 pub mod transaction_calls;
+#[doc(hidden)]
+pub mod tunnel;
 
 pub use messages::{
     ChangeOutcome, ElectionOutcome, HelloResponse, Introduction, JoinOutcome, MembershipHandler,

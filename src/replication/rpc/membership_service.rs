@@ -33,6 +33,8 @@ const TEXT_BYTES_MAX: usize = 1_024;
 pub(super) struct MembershipService {
     pub(super) cluster: Option<String>,
     pub(super) handler: Arc<dyn MembershipHandler>,
+    /// Where the connection comes from.
+    pub(super) caller: std::net::IpAddr,
 }
 
 impl MembershipService {
@@ -129,6 +131,7 @@ impl Membership for MembershipService {
     ) -> Result<Response<proto::HelloReply>, Status> {
         let request = request.into_inner();
         let from = introduction(request.me).map_err(Status::invalid_argument)?;
+        self.handler.record_caller(&from.address, self.caller);
         let (hello, report) = match request.report.and_then(DirectoryReport::from_wire) {
             Some(report) => self.handler.compare_directories(from, report),
             None => (self.handler.hello(from), None),

@@ -130,6 +130,14 @@ pub trait MembershipHandler: Send + Sync + 'static {
     /// Records that a broker in `cluster` treats this broker as a member, although this broker has
     /// not joined any cluster.
     fn called(&self, cluster: &str);
+    /// Records that the broker that advertises `_address` has called from `_ip`.
+    #[doc(hidden)]
+    fn record_caller(&self, _address: &str, _ip: std::net::IpAddr) {}
+    /// Serves the Kafka requests of another broker until the connection closes.
+    #[doc(hidden)]
+    fn serve_tunnel(&self, _: ottla_net::Connection) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
     /// Handles a Hello request from another broker.
     fn hello(&self, from: Introduction) -> HelloResponse;
     /// Adds a broker to the cluster, or readmits a returning broker.

@@ -20,6 +20,7 @@ use tokio::time::timeout;
 
 use crate::membership_service::MembershipService;
 use crate::messages::MembershipHandler;
+use crate::tunnel;
 
 /// The backoff after a failed accept, such as when the process is out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -46,18 +47,18 @@ impl Services {
     /// # Errors
     /// Returns an error if the connection fails.
     pub async fn serve(self, connection: Connection) -> io::Result<()> {
-        let (membership, heard) = self.membership();
+        let (membership, heard) = self.membership(&connection);
         serve_connection(self.groups, Some(membership), Some(heard), connection).await
     }
 
     /// Serves a heartbeat connection. Other services are excluded so that they cannot keep the
     /// heartbeat thread busy.
     async fn serve_heartbeats(self, connection: Connection) -> io::Result<()> {
-        let (membership, heard) = self.membership();
+        let (membership, heard) = self.membership(&connection);
         serve_beats_and_hello(self.groups, membership, heard, connection).await
     }
 
-    fn membership(&self) -> (MembershipServer<MembershipService>, Heard) {
+    fn membership(&self, connection: &Connection) -> (MembershipServer<MembershipService>, Heard) {
         let cluster = self
             .groups
             .as_ref()
@@ -66,6 +67,7 @@ impl Services {
         let server = MembershipServer::new(MembershipService {
             cluster,
             handler: Arc::clone(&handler),
+            caller: connection.peer.ip(),
         });
         // A dead letter can be as large as any batch.
         let server = match self.groups {
@@ -86,7 +88,13 @@ async fn serve_one(services: Services, connection: Connection, beats: &Handle) -
         .await
         .map_err(|_| io::ErrorKind::TimedOut)??;
     if !is_for_beats {
-        return services.serve(connection).await;
+        return match tunnel::accept(connection).await? {
+            (connection, false) => services.serve(connection).await,
+            (connection, true) => {
+                services.handler.serve_tunnel(connection).await;
+                Ok(())
+            }
+        };
     }
 
     // The `JoinSet` aborts the task when this future is dropped.

@@ -3,8 +3,9 @@
 mod accept_loss;
 mod backup;
 mod balance;
-mod can_stop;
+pub(crate) mod can_stop;
 mod certs;
+mod deployment;
 mod drain;
 mod erase;
 mod info;
@@ -47,6 +48,10 @@ enum Command {
     Restore(restore::Args),
     Erase(erase::Args),
     Certs(certs::Args),
+    #[command(hide = true)]
+    CheckChange(deployment::CheckArgs),
+    #[command(hide = true)]
+    FinishChange(deployment::FinishArgs),
     // rpk has `ottla partition` here.
     #[command(hide = true)]
     Partitions(ottla_client_commands::partition::Args),
@@ -69,6 +74,8 @@ pub fn run(args: &Args) -> Exit {
         Command::Restore(args) => connect::run(restore::run(args)),
         Command::Erase(args) => connect::run(erase::run(args)),
         Command::Certs(args) => connect::finish(certs::run(args)),
+        Command::CheckChange(args) => connect::run(deployment::check(args)),
+        Command::FinishChange(args) => connect::run(deployment::finish(args)),
         Command::Partitions(args) => ottla_client_commands::partition::run(args),
         Command::AcceptLoss(args) => accept_loss::run(args),
         Command::UnsafeRecover(args) => unsafe_recover::run(args),

@@ -61,7 +61,7 @@ mod tests {
         bench: produce latency transactions
         bench groups: commit heartbeat join fill crowd
         broker config: set delete
-        cluster: accept-loss unsafe-recover remove upgrade verify restore erase
+        cluster: accept-loss unsafe-recover remove upgrade verify restore erase finish-change
         cluster config: set delete
         group: reset delete delete-offsets import
         link: promote failover reverse rollback resync delete
@@ -80,7 +80,7 @@ mod tests {
         broker: list
         broker config: get
         broker logger: list set reset
-        cluster: status info can-stop drain balance storage backup certs
+        cluster: status info can-stop drain balance storage backup certs check-change
         cluster config: get
         cluster partitions: reassign reassignments cancel throttle move-leader elect-leaders
         config: check

@@ -20,13 +20,14 @@ use ottla_http_server::site::LocalBroker;
 use ottla_link::{Links, ProfileDirectory};
 use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
 use ottla_net::TokioNetwork;
+use ottla_net::hinted::HintedNetwork;
 use ottla_server::Loggers;
 use tokio::runtime::Handle;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::config::{LoadError, environment, load};
 use crate::descriptors::DescriptorBudget;
-use crate::logging;
+use crate::{logging, safe_stop};
 
 /// Run a broker.
 #[derive(Debug, clap::Args)]
@@ -179,20 +180,20 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
             return Exit::Failed;
         }
     };
-    let env = system_env(disk);
+    let own_address = config.cluster.advertised(config.cluster.listen.port);
+    let env = system_env(disk, own_address.to_string());
     // Install the signal handlers before printing the ready line, because its reader may stop the
     // broker immediately.
-    let stop = match stop_signal() {
+    let mut signals = match StopSignals::listen() {
         Ok(stop) => stop,
         Err(error) => {
             tracing::error!(%error, "could not listen for signals");
             return Exit::Failed;
         }
     };
-    let mut stop = std::pin::pin!(stop);
     let start = tokio::select! {
         biased;
-        () = &mut stop => {
+        _ = signals.next() => {
             tracing::info!("stopped before the broker was ready");
             return Exit::Done;
         }
@@ -231,9 +232,28 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
         ("gateway", gateway.as_ref().map(Gateway::address)),
     ];
     announce(&broker, ports, started);
+    let stop = async {
+        let mut was_discoverable = false;
+        let look = async {
+            was_discoverable = safe_stop::is_discoverable(&config).await;
+            std::future::pending().await
+        };
+        let signal = tokio::select! {
+            biased;
+            signal = signals.next() => signal,
+            never = look => never,
+        };
+        if signal == SignalKind::terminate() {
+            tokio::select! {
+                biased;
+                _ = signals.interrupt.recv() => {}
+                () = safe_stop::wait(&broker, &config, was_discoverable) => {}
+            }
+        }
+    };
     let exit = tokio::select! {
         biased;
-        () = &mut stop => {
+        () = Box::pin(stop) => {
             tracing::info!("stopping");
             Exit::Done
         }
@@ -288,10 +308,10 @@ async fn stop_broker(broker: Broker, exit: Exit) -> Exit {
 }
 
 /// Returns an environment with the real disk, network and clock.
-fn system_env(disk: Arc<MmapDisk>) -> Env {
+fn system_env(disk: Arc<MmapDisk>, own_address: String) -> Env {
     Env {
         disk,
-        network: Arc::new(TokioNetwork),
+        network: Arc::new(HintedNetwork::new(Arc::new(TokioNetwork), own_address)),
         clock: Arc::new(SystemClock),
         seed: rand::random(),
         boot_id: boot_id(),
@@ -337,23 +357,34 @@ fn announce(broker: &Broker, ports: [(&str, Option<SocketAddr>); 2], started: In
     ));
 }
 
-fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    // systemd treats death by SIGHUP as a clean exit, and does not restart the service.
-    let mut hangup = signal(SignalKind::hangup())?;
-    Ok(async move {
+struct StopSignals {
+    terminate: Signal,
+    interrupt: Signal,
+    /// systemd treats death by SIGHUP as a clean exit, and does not restart the service.
+    hangup: Signal,
+}
+
+impl StopSignals {
+    fn listen() -> std::io::Result<Self> {
+        Ok(Self {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            hangup: signal(SignalKind::hangup())?,
+        })
+    }
+
+    async fn next(&mut self) -> SignalKind {
         loop {
             tokio::select! {
                 biased;
-                _ = terminate.recv() => return,
-                _ = interrupt.recv() => return,
-                Some(()) = hangup.recv() => tracing::info!(
+                _ = self.terminate.recv() => return SignalKind::terminate(),
+                _ = self.interrupt.recv() => return SignalKind::interrupt(),
+                Some(()) = self.hangup.recv() => tracing::info!(
                     "SIGHUP is ignored: certificates and secrets are reloaded when their files change, and other settings need a restart"
                 ),
             }
         }
-    })
+    }
 }
 
 /// Raises the soft open-file limit to the hard limit, and returns the resulting limit.

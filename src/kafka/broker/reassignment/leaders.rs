@@ -71,6 +71,7 @@ impl Reassignment {
         let can_lead = |broker: &BrokerId| {
             availability.is_steady(*broker)
                 && self.node.can_lead(*broker)
+                && !self.node.peers().has_just_moved(*broker)
                 && !self.node.full_disks.is_full(*broker)
                 && !self.controller.read(|it| it.is_draining(*broker))
         };

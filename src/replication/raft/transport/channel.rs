@@ -268,8 +268,10 @@ impl Destination {
     /// Checks the broker's identity. Returns `false` if the broker does not support Hello on this
     /// connection.
     async fn verify(&self, sender: Sender, expected: BrokerId) -> Result<bool, Failed> {
-        // An introduction without a cluster id has no side effects on the peer.
+        // An introduction without a cluster id tells the peer only where this broker calls from.
+        let own = self.network.hints().map(|it| it.own_address().to_owned());
         let me = proto::Introduction {
+            address: own.unwrap_or_default(),
             protocol: PROTOCOL,
             directory: vec![0; 16].into(),
             ..Default::default()
@@ -310,6 +312,9 @@ impl Destination {
     }
 
     fn wrong_broker(&self, found: BrokerId) -> Failed {
+        if let Some(hints) = self.network.hints() {
+            hints.record_wrong_peer(&self.address);
+        }
         let is_due = {
             let mut logged = self.logged.lock();
             let is_due = logged.is_none_or(|at| at.elapsed() > LOG_AGAIN_AFTER);

@@ -233,6 +233,14 @@ impl Peers {
             .collect()
     }
 
+    /// Returns whether clients may still resolve a broker's name to its previous IP address.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_just_moved(&self, broker: BrokerId) -> bool {
+        let both = self.network.hints().zip(self.link(broker));
+        both.is_some_and(|(hints, link)| hints.may_be_cached(link.address()))
+    }
+
     /// Returns the link to a broker, if its address is known.
     #[must_use]
     pub fn link(&self, broker: BrokerId) -> Option<Arc<Link>> {

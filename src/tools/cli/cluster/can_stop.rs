@@ -102,7 +102,7 @@ async fn connect_and_attempt(kept: &mut Option<Client>, args: &Args) -> Result<V
         Some(client) => client,
         None => args.connect.client().await?,
     };
-    let verdict = match attempt(&mut client, args).await {
+    let verdict = match attempt(&mut client, args.broker, args.allow_offline).await {
         Err(Failure::Client(error)) if error.is_retriable() => {
             return Ok(Verdict::NotNow(error.to_string()));
         }
@@ -112,17 +112,22 @@ async fn connect_and_attempt(kept: &mut Option<Client>, args: &Args) -> Result<V
     Ok(verdict)
 }
 
-async fn attempt(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
+/// Checks once whether the broker can stop, and admits it if so.
+pub(crate) async fn attempt(
+    client: &mut Client,
+    broker: i32,
+    allow_offline: bool,
+) -> Result<Verdict, Failure> {
     // Check without the lock first, so that a broker that has to wait does not block one that could
     // stop.
     if let verdict @ (Verdict::IsDown | Verdict::NotNow(_) | Verdict::Never(_)) =
-        check_stop(client, args.broker, args.allow_offline).await?
+        check_stop(client, broker, allow_offline).await?
     {
         return Ok(verdict);
     }
 
     let settled = Instant::now() + ISR_SETTLE_DELAY;
-    let lock = match stop_lock::acquire(client, args.broker).await? {
+    let lock = match stop_lock::acquire(client, broker).await? {
         Ok(lock) => lock,
         Err(LockHolder(Some(broker))) => {
             return Ok(Verdict::NotNow(format!(
@@ -137,7 +142,7 @@ async fn attempt(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
     };
 
     sleep_until(settled).await;
-    let verdict = check_stop(client, args.broker, args.allow_offline).await;
+    let verdict = check_stop(client, broker, allow_offline).await;
     if !matches!(verdict, Ok(Verdict::Admitted)) {
         lock.release(client).await?;
     }

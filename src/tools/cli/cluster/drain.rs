@@ -47,23 +47,26 @@ pub struct Args {
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
-    set_drain_config(&mut client, args).await?;
-    if !args.wait {
-        return Ok(());
+    set_drained(&mut client, args.broker, !args.undo, args.dry_run).await?;
+    match args.wait {
+        true => await_empty(&mut client, args.broker).await,
+        false => Ok(()),
     }
+}
 
+/// Waits until a broker has no replicas, and prints the progress.
+pub(super) async fn await_empty(client: &mut Client, broker: i32) -> Result<(), Failure> {
     let mut said = None;
     loop {
-        match fetch_health(&mut client).await {
+        match fetch_health(client).await {
             Ok(health) => {
-                let left = health.replicas_on(args.broker);
+                let left = health.replicas_on(broker);
                 if left == 0 {
-                    return print_text(&format!("broker {} is empty\n", args.broker));
+                    return print_text(&format!("broker {broker} is empty\n"));
                 }
                 if said != Some(left) {
                     print_text(&format!(
-                        "broker {} holds replicas of {left} partitions\n",
-                        args.broker
+                        "broker {broker} holds replicas of {left} partitions\n"
                     ))?;
                     said = Some(left);
                 }
@@ -75,26 +78,31 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     }
 }
 
-async fn set_drain_config(client: &mut Client, args: &Args) -> Result<(), Failure> {
-    let (config_operation, value) = if args.undo {
-        (DELETE, None)
-    } else {
+pub(super) async fn set_drained(
+    client: &mut Client,
+    broker: i32,
+    is_drained: bool,
+    dry_run: bool,
+) -> Result<(), Failure> {
+    let (config_operation, value) = if is_drained {
         (SET, Some("true".into()))
+    } else {
+        (DELETE, None)
     };
     let request = IncrementalAlterConfigsRequest {
         resources: vec![AlterConfigsResource {
             resource_type: BROKER_RESOURCE,
-            resource_name: args.broker.to_string().into(),
+            resource_name: broker.to_string().into(),
             configs: vec![AlterableConfig {
                 name: DRAIN.into(),
                 config_operation,
                 value,
             }],
         }],
-        validate_only: args.dry_run,
+        validate_only: dry_run,
     };
     let response = client.call_controller(&request).await?;
-    let what = format!("draining broker {}", args.broker);
+    let what = format!("draining broker {broker}");
     for it in response.responses {
         ClientError::check(&what, it.error_code, it.error_message.as_deref())?;
     }

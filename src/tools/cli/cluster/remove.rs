@@ -58,14 +58,16 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         return check_removable(&mut client, args.broker).await;
     }
 
+    unregister(&mut client, args.broker).await
+}
+
+pub(super) async fn unregister(client: &mut Client, broker: i32) -> Result<(), Failure> {
     let response = client
-        .call_controller(&UnregisterBrokerRequest {
-            broker_id: args.broker,
-        })
+        .call_controller(&UnregisterBrokerRequest { broker_id: broker })
         .await?;
     if response.error_code.is_error() {
         return Err(removal_error(
-            args.broker,
+            broker,
             response.error_code,
             response.error_message.map(|it| it.to_string()),
         ));

@@ -1,6 +1,8 @@
 //! Connects to the cluster from a broker's host, using the command-line flags or, failing that, the
 //! broker's configuration.
 
+use std::time::Duration;
+
 use ottla_cli_common::connect::{Connect, Failure};
 use ottla_client::{Client, Credentials, Login};
 use ottla_config::{ClientCertificates, Config, Listener, Mechanism};
@@ -60,7 +62,18 @@ async fn connect_local(
         ));
     };
 
-    let login = given.login.or_else(|| admin(broker, config));
+    let password = || broker.secret(config.security.admin_password.as_ref()?).ok();
+    let login = (given.login).or_else(|| admin_login(config, password()?, false));
+    connect_to_listener(config, Credentials { login, ..given }, connect.timeout).await
+}
+
+/// Connects to the listener of `config` that suits the credentials, by default with the broker's CA.
+pub(crate) async fn connect_to_listener(
+    config: &Config,
+    given: Credentials,
+    timeout: Duration,
+) -> Result<Client, NoContact> {
+    let login = given.login;
     let mut listeners = config.kafka.all_listeners();
     listeners.retain(|listener| listener.advertised(listener.listen.port).port != 0);
     let rank = |it: &&Listener| {
@@ -101,19 +114,18 @@ async fn connect_local(
         login: login.filter(|_| listener.protocol.has_sasl()),
     };
     let address = [listener.advertised(listener.listen.port).to_string()];
-    Client::connect(&address, credentials, connect.timeout)
+    Client::connect(&address, credentials, timeout)
         .await
         .map_err(|error| NoContact::Failed(error.into()))
 }
 
-/// Returns the credentials of the `admin` user. Uses only SCRAM, which does not reveal the password
+/// Returns the credentials of the `admin` user. Prefers SCRAM, which does not reveal the password
 /// to the server.
-fn admin(broker: &LocalBroker, config: &Config) -> Option<Login> {
-    let secret = broker
-        .secret(config.security.admin_password.as_ref()?)
-        .ok()?;
+pub(crate) fn admin_login(config: &Config, secret: String, allows_plain: bool) -> Option<Login> {
     let is_scram = |it: &Mechanism| matches!(it, Mechanism::ScramSha256 | Mechanism::ScramSha512);
-    let mechanism = config.security.mechanisms.iter().copied().find(is_scram)?;
+    let offered = || config.security.mechanisms.iter().copied();
+    let plain = offered().find(|it| allows_plain && *it == Mechanism::Plain);
+    let mechanism = offered().find(is_scram).or(plain)?;
     Some(Login {
         mechanism,
         user: ADMIN.to_owned(),

@@ -1,0 +1,206 @@
+//! The commands that the Helm chart runs before and after it changes a release (decision 47).
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use ottla_admin_client::cluster_status::fetch_health;
+use ottla_admin_client::health::Health;
+use ottla_base::clock::{Clock, SystemClock};
+use ottla_broker::discovery::greet;
+use ottla_cli_common::connect::Failure;
+use ottla_cli_common::output::print_text;
+use ottla_cli_common::{notice, value};
+use ottla_client::Client;
+use ottla_config::Config;
+use ottla_net::{Network, TokioNetwork};
+use ottla_security::Security;
+use tokio::net::lookup_host;
+use tokio::time::sleep;
+
+use super::{drain, remove};
+use crate::config::{environment, load};
+use crate::peer_client;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The brokers as they will be after the change.
+#[derive(Debug, clap::Args)]
+struct Planned {
+    /// Their configuration file.
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+    /// Their number. Their ids start at 0.
+    #[arg(long, value_parser = value::number(1, i32::MAX))]
+    replicas: i32,
+}
+
+/// Check that a running cluster survives a change of its configuration and size.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  ottla cluster check-change --config ottla.toml --replicas 3")]
+pub struct CheckArgs {
+    #[command(flatten)]
+    planned: Planned,
+    /// The host name of the first broker that would be deleted. If it resolves, that broker exists.
+    #[arg(long, value_name = "HOST", value_parser = value::name)]
+    next_host: Option<String>,
+    /// A broker that would be added with the volume of an earlier one; may be repeated.
+    #[arg(long, value_name = "BROKER", value_parser = value::number(0, i32::MAX))]
+    returning: Vec<i32>,
+    /// Drain the brokers that would be deleted.
+    #[arg(long)]
+    drain: bool,
+}
+
+/// Remove the drained brokers that a change has deleted, once they have stopped.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  ottla cluster finish-change --config ottla.toml --replicas 3")]
+pub struct FinishArgs {
+    #[command(flatten)]
+    planned: Planned,
+    /// Only list the brokers.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Planned {
+    fn load(&self) -> Result<Config, Failure> {
+        load(Some(&self.config), environment(), Vec::new())
+            .map_err(|error| Failure::Usage(error.to_string()))
+    }
+
+    /// Returns the registered brokers that have no place after the change.
+    fn surplus(&self, health: &Health) -> Vec<i32> {
+        let ids = health.brokers.keys().copied();
+        ids.filter(|id| *id >= self.replicas).collect()
+    }
+}
+
+fn peer_network(config: &Config) -> Result<Arc<dyn Network>, Failure> {
+    let (network, clock): (Arc<dyn Network>, Arc<dyn Clock>) =
+        (Arc::new(TokioNetwork), Arc::new(SystemClock));
+    let security = Security::open(config, &network, &clock).map_err(Failure::Usage)?;
+    Ok(Arc::clone(&security.peer_network))
+}
+
+/// Returns the inter-broker addresses at which something listens.
+async fn running(config: &Config) -> Vec<String> {
+    let addresses = config.cluster.seeds.iter().chain(&config.cluster.discovery);
+    let probe = async |address: String| {
+        let connected = TokioNetwork.connect_within(&address, CONNECT_TIMEOUT).await;
+        connected.is_ok().then_some(address)
+    };
+    let found = join_all(addresses.map(ToString::to_string).map(probe)).await;
+    found.into_iter().flatten().collect()
+}
+
+async fn connect(config: &Config, running: &[String]) -> Result<(Client, Health), Failure> {
+    let mut client = match peer_client::through_tunnel(&peer_network(config)?, running, None).await
+    {
+        Ok(client) => client,
+        Err(_) => peer_client::as_admin(config).await?,
+    };
+    let health = Box::pin(fetch_health(&mut client)).await?;
+    match health.is_stale {
+        true => Err(Failure::Unavailable("the controller has no leader".into())),
+        false => Ok((client, health)),
+    }
+}
+
+/// Fails unless a broker with `config` could talk to a running one.
+async fn check_compatible(config: &Config, running: &[String]) -> Result<(), Failure> {
+    let network = peer_network(config)?;
+    let greetings = join_all(running.iter().map(|it| greet(&network, it))).await;
+    match greetings.into_iter().min_by_key(Result::is_err) {
+        Some(Ok(name)) if name != config.cluster.name => Err(Failure::Rejected(format!(
+            "the running cluster is named {name:?}: set config.cluster.name again"
+        ))),
+        Some(Err(why)) => Err(Failure::Rejected(format!(
+            "a broker with the new security settings could not talk to the running ones ({why}): keep \
+             the cluster open or secured, and keep the certificates' CA"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+pub(super) async fn check(args: &CheckArgs) -> Result<(), Failure> {
+    let (config, replicas) = (args.planned.load()?, args.planned.replicas);
+    let running = running(&config).await;
+    let has_next = match &args.next_host {
+        Some(host) => lookup_host((host.as_str(), 0)).await.is_ok(),
+        None => false,
+    };
+    // On a first installation, the certificates may not exist yet.
+    let connected = match running.is_empty() {
+        true => Err(Failure::Unavailable("no broker is running".into())),
+        false => {
+            check_compatible(&config, &running).await?;
+            connect(&config, &running).await
+        }
+    };
+    let (mut client, health) = match connected {
+        Ok(connected) => connected,
+        Err(why) if has_next => {
+            return Err(Failure::Rejected(format!(
+                "replicas={replicas} would delete brokers, but their partitions are unknown ({why}): \
+                 keep the number of replicas until the cluster works"
+            )));
+        }
+        // The change may be what repairs the cluster.
+        Err(why) => return print_text(&format!("only the configuration was checked: {why}\n")),
+    };
+
+    if let Some(id) = (args.returning.iter()).find(|id| !health.brokers.contains_key(id)) {
+        return Err(Failure::Rejected(format!(
+            "broker {id} was removed from the cluster, and cannot return with its old volume: delete \
+             its PersistentVolumeClaim first"
+        )));
+    }
+    let surplus = args.planned.surplus(&health);
+    if args.drain {
+        for id in &surplus {
+            drain::set_drained(&mut client, *id, true, false).await?;
+        }
+        for id in &surplus {
+            drain::await_empty(&mut client, *id).await?;
+        }
+    } else if let Some(id) = surplus.iter().find(|id| {
+        let broker = &health.brokers[*id];
+        // An empty broker that is not drained can get replicas at any time.
+        (has_next || broker.is_up) && !(broker.is_drained && broker.replicas == 0)
+    }) {
+        return Err(Failure::Rejected(format!(
+            "replicas={replicas} would delete broker {id}, which is not drained. To keep it, set \
+             replicas={}. To remove it, set drainOnScaleDown=true, or first run `ottla cluster drain ID \
+             --wait` for each broker from {replicas} up",
+            surplus.last().unwrap_or(id) + 1
+        )));
+    }
+    print_text("the change is safe\n")
+}
+
+pub(super) async fn finish(args: &FinishArgs) -> Result<(), Failure> {
+    let config = args.planned.load()?;
+    let attempt = async || {
+        let (mut client, health) = connect(&config, &running(&config).await).await?;
+        for id in args.planned.surplus(&health) {
+            if args.dry_run {
+                print_text(&format!("would remove broker {id}\n"))?;
+            } else if health.brokers[&id].is_up {
+                return Err(Failure::Unavailable(format!("broker {id} is running")));
+            } else {
+                remove::unregister(&mut client, id).await?;
+                print_text(&format!("removed broker {id}\n"))?;
+            }
+        }
+        Ok(())
+    };
+    // Other pods may be restarting. The caller limits the time.
+    while let Err(why) = Box::pin(attempt()).await {
+        notice!("ottla: waiting: {why}");
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
