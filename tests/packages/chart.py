@@ -10,7 +10,7 @@ from pathlib import Path
 from files import VALIDATORS
 from image import Podman
 from made import PATIENCE_SECONDS, Kcat, Made, attempt_command, expect_in, run
-from pods import Manifest, Pods, of_kind
+from pods import Manifest, Pods, container_environment, of_kind
 
 from harness import programs
 from harness.table import eventually, expect
@@ -31,12 +31,14 @@ THE_REST = (
 REFUSED = {
     (): "security.open=true",
     ("security.tlsSecret=only",): "security.passwordSecret",
+    ("security.passwordSecret=only",): "would generate new credentials each time",
     (*OPEN, "security.tlsSecret=both"): "either open or secured",
     (*OPEN, "admin.tls=true"): "needs the certificate",
     (*OPEN, "config.broker.id=1"): "config.broker.id is set by the chart",
+    (*OPEN, "config.cluster.stop_wait_seconds=0"): "config.cluster.stop_wait_seconds is set by the chart",
     (*OPEN, "replica=3"): "replica",
     (*OPEN, "terminationGracePeriodSeconds=30"): "terminationGracePeriodSeconds",
-    (*CLOSED, "config.security.mechanisms={OAUTHBEARER}"): "the preStop hook authenticates",
+    (*CLOSED, "config.security.mechanisms={OAUTHBEARER}"): "the chart's Jobs authenticate",
 }
 """Values, and a part of the error."""
 YAML_TO_JSON = "import json, sys, yaml; print(json.dumps([it for it in yaml.safe_load_all(sys.stdin) if it]))"
@@ -58,13 +60,12 @@ def rendered(made: Made, *values: str) -> list[Manifest]:
     return json.loads(run(python, "-c", YAML_TO_JSON, stdin=run(*template(made, *values))))
 
 
-def check_hook_timeout(made: Made, grace_seconds: int, *values: str) -> None:
-    """The preStop hook must leave the broker 30 seconds of the grace period."""
+def check_stop_wait(made: Made, grace_seconds: int, *values: str) -> None:
+    """The wait after SIGTERM must leave the broker 30 seconds of the grace period."""
     pod = of_kind(rendered(made, *OPEN, *values), "StatefulSet")[0]["spec"]["template"]["spec"]
     expect("the grace period", pod["terminationGracePeriodSeconds"], grace_seconds)
-    command = pod["containers"][0]["lifecycle"]["preStop"]["exec"]["command"]
-    timeouts = [word for word in command if word.startswith("--wait-timeout")]
-    expect("the hook's timeout", timeouts, [f"--wait-timeout={grace_seconds - 30}"])
+    variables = container_environment(pod["containers"][0], "ottla-0", 0)
+    expect("the wait", variables["OTTLA_CLUSTER_STOP_WAIT_SECONDS"], str(grace_seconds - 30))
 
 
 def the_manifests_are_valid(made: Made, home: Path, _after: ExitStack) -> None:
@@ -79,8 +80,8 @@ def the_manifests_are_valid(made: Made, home: Path, _after: ExitStack) -> None:
     expect("a field that does not exist passes", attempt_command(*validate, home / "wrong.yaml").returncode == 0, False)
     for values, why in REFUSED.items():
         expect_in(why, attempt_command(*template(made, *values)).stderr)
-    check_hook_timeout(made, 600)
-    check_hook_timeout(made, 3600, "terminationGracePeriodSeconds=3600")
+    check_stop_wait(made, 600)
+    check_stop_wait(made, 3600, "terminationGracePeriodSeconds=3600")
 
     # Kubernetes has no schema of it.
     manifests = rendered(made, *CLOSED, "serviceMonitor.enabled=true", "serviceMonitor.labels.release=prometheus")
@@ -113,8 +114,7 @@ def an_open_cluster_is_founded_and_changed(made: Made, home: Path, after: ExitSt
         expect(f"the console as {host}", pods.status(f"http://{HOST}:9644/", "--header", f"Host: {host}"), "200")
 
     for ordinal in (2, 1, 0):
-        pods.run_hook(ordinal)
-        pods.delete(ordinal)
+        pods.delete_after_admission(ordinal)
         pods.apply(three)
         await_brokers(pods, 3)
     kcat.write("each pod has a new address")
@@ -172,5 +172,8 @@ def a_closed_cluster_is_founded(made: Made, home: Path, after: ExitStack) -> Non
     metrics = [f"https://{HOST}:9644/metrics", "--cacert", certs / "ca.crt"]
     expect("metrics without the token", pods.status(*metrics), "401")
     expect("metrics with it", pods.status(*metrics, "--oauth2-bearer", secrets["t"]["token"]), "200")
+    # Without flags, by the pod's profile.
+    await_brokers(pods, 3)
     # With the real pod names, which the certificate has to cover.
-    pods.run_hook(2)
+    pods.podman("exec", pods.name(2), "ottla", "cluster", "can-stop", "2", "--wait-timeout=60")
+    pods.delete_after_admission(2)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from image import Podman, network
-from made import PATIENCE_SECONDS, Word, attempt_command, run
+from made import PATIENCE_SECONDS, Word, attempt_command, expect_in, run
 
 from harness import programs
 from harness.table import eventually, expect
@@ -37,6 +37,13 @@ def container_environment(container: Manifest, pod_name: str, ordinal: int) -> d
         else:
             values[entry["name"]] = fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
     return values
+
+
+def annotation_files(template: Manifest, volume_name: str) -> dict[str, str]:
+    """The files of a pod template's downwardAPI volume, by path."""
+    (volume,) = (it for it in template["spec"]["volumes"] if it["name"] == volume_name)
+    fields = {f"metadata.annotations['{key}']": text for key, text in template["metadata"]["annotations"].items()}
+    return {it["path"]: fields[it["fieldRef"]["fieldPath"]] for it in volume["downwardAPI"]["items"]}
 
 
 class Pods:
@@ -77,9 +84,15 @@ class Pods:
         self.podman.stop(self.name(ordinal))
         del self.addresses[ordinal]
 
-    def run_hook(self, ordinal: int) -> None:
-        """Runs the preStop hook in the pod's container, as a kubelet does: without a shell. It must succeed."""
-        self.podman("exec", self.name(ordinal), *self.container["lifecycle"]["preStop"]["exec"]["command"])
+    def delete_after_admission(self, ordinal: int) -> None:
+        """Like `delete`, but the broker must wait, and only the stop check may end that wait."""
+        name = self.name(ordinal)
+        self.podman("stop", "--time=60", name)
+        log = self.podman.log(name)
+        expect_in("waiting until this broker can stop", log)
+        other_ends = ("stopping although", "the whole cluster is stopping")
+        expect(f"other ends of the wait of {name}", [it for it in other_ends if it in log], [])
+        self.delete(ordinal)
 
     def start(self, ordinal: int) -> None:
         self.started += 1
@@ -113,9 +126,10 @@ class Pods:
             expect(f"{name} selects the pods", spec["selector"].items() <= labels.items(), True)
             host = f"{name}.{service['metadata']['namespace']}.svc.cluster.local"
             if spec.get("clusterIP") != "None":
-                lines.append(f"{self.addresses[min(self.addresses)]} {host}")
+                lines.append(f"{self.addresses[min(self.addresses)]} {host} {host}.")
             elif name == self.set["spec"]["serviceName"] and spec["publishNotReadyAddresses"]:
                 lines += [f"{address} {self.name(ordinal)}.{host}" for ordinal, address in self.addresses.items()]
+                lines += [f"{address} {host}." for address in self.addresses.values()]
         self.hosts.write_text("\n".join(lines) + "\n")
         self.hosts.chmod(0o644)
 
@@ -132,9 +146,9 @@ class Pods:
         if "secret" in source:
             files, mode = self.secrets[source["secret"]["secretName"]], source["secret"]["defaultMode"]
         else:
-            maps = {it["metadata"]["name"]: it["data"] for it in of_kind(self.manifests, "ConfigMap")}
-            files, mode = maps[source["configMap"]["name"]], 0o644
+            files, mode = annotation_files(self.set["spec"]["template"], mount["name"]), 0o644
         for name, text in files.items():
+            (directory / name).parent.mkdir(parents=True, exist_ok=True)
             (directory / name).write_text(text)
             (directory / name).chmod(mode)
         return f"--volume={directory}:{mount['mountPath']}:ro"

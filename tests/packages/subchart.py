@@ -12,7 +12,7 @@ from files import VALIDATORS
 from harness import programs
 from harness.table import expect
 from made import Made, expect_in, run
-from pods import Manifest, of_kind
+from pods import Manifest, annotation_files, container_environment, of_kind
 
 ALIASES = ("events", "auditLog")
 
@@ -28,6 +28,7 @@ def make_parent(made: Made, parent: Path) -> None:
     values = {name: {"enabled": True, "security": {"open": True}} for name in ("ottla", *ALIASES)}
     # A number in a values file reaches the templates as a float, unlike one from --set.
     values["events"]["terminationGracePeriodSeconds"] = 1_000_000
+    values["auditLog"]["terminationGracePeriodSeconds"] = 3600
     (parent / "Chart.yaml").write_text(json.dumps(chart))
     (parent / "values.yaml").write_text(json.dumps(values | {"global": {"team": "payments"}}))
 
@@ -46,7 +47,8 @@ def clusters(manifests: list[Manifest]) -> dict[str, Manifest]:
         if selector := manifest.get("spec", {}).get("selector"):
             labels, name = selector.get("matchLabels", selector).items(), manifest["metadata"]["name"]
             selected = [cluster for cluster, pod in pods.items() if labels <= pod["metadata"]["labels"].items()]
-            expect(f"the pods that {manifest['kind']} {name} selects", selected, [name.removesuffix("-brokers")])
+            own = name.removesuffix("-brokers").removesuffix("-peers")
+            expect(f"the pods that {manifest['kind']} {name} selects", selected, [own])
     return pods
 
 
@@ -57,12 +59,16 @@ def a_parent_chart_installs_several_clusters(made: Made, home: Path, _after: Exi
 
     pods = clusters(render(parent, "shop"))
     expect("clusters", sorted(pods), ["shop-auditlog", "shop-events", "shop-ottla"])
-    hooks = {
-        name: pod["spec"]["containers"][0]["lifecycle"]["preStop"]["exec"]["command"] for name, pod in pods.items()
-    }
-    for name, hook in hooks.items():
-        expect_in(f"--brokers={name}-0.{name}-brokers.streams.svc.cluster.local:9092,", " ".join(hook))
-    expect_in("--wait-timeout=999970 ", " ".join(hooks["shop-events"]))
+    waits = {}
+    for name, pod in pods.items():
+        variables = container_environment(pod["spec"]["containers"][0], f"{name}-0", 0)
+        brokers, peers = (f"{name}-{it}.streams.svc.cluster.local" for it in ("brokers", "peers"))
+        expect_in(f'seeds = ["{name}-0.{brokers}:9192",', annotation_files(pod, "config")["ottla.toml"])
+        expect("the discovery names", variables["OTTLA_CLUSTER_DISCOVERY"], f"{peers}.:9192,{brokers}.:9192")
+        waits[name] = (pod["spec"]["terminationGracePeriodSeconds"], variables["OTTLA_CLUSTER_STOP_WAIT_SECONDS"])
+    # A broker waits for at most a day.
+    wanted = {"shop-ottla": (600, "570"), "shop-auditlog": (3600, "3570"), "shop-events": (1_000_000, "86400")}
+    expect("grace periods and waits", waits, wanted)
 
     expect(
         "clusters of a release that is named after both aliases", len(clusters(render(parent, "events-auditlog"))), 3

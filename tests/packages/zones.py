@@ -14,19 +14,27 @@ from harness import programs
 from harness.table import eventually, expect
 from image import network
 from made import PATIENCE_SECONDS, Kcat, Made, Word, attempt_command, expect_in, run
-from pods import Manifest, container_environment, of_kind
+from pods import Manifest, annotation_files, container_environment, of_kind
 
 ZONE = "topology.kubernetes.io/zone"
 PODS = "ottla-brokers.streams.svc.cluster.local"
+PEERS = "ottla-peers.streams.svc.cluster.local"
 DOMAIN = "kafka.example.test"
 EXTERNAL = f"external.enabled=true,external.domain={DOMAIN}"
 FEATURES = (*CLOSED, EXTERNAL, "rackFromZone=true,registry.enabled=true,gateway.enabled=true")
+JOBS = "drainOnScaleDown=true,apply.definitions.topics[0].name=orders,apply.prune={acls},apply.allowLoss={orders}"
+NODE_PORTS = (*CLOSED, EXTERNAL, "external.firstNodePort=30090")
 EVERYTHING = (
     *FEATURES,
     "zoneSpread=DoNotSchedule,podLabels.team=a,serviceAccount.create=true,serviceAccount.annotations.role=r",
     "external.port=443,external.annotations.dns=name={host},external.service.loadBalancerSourceRanges={10.0.0.0/8}",
     "extraVolumes[0].name=keys,extraVolumes[0].secret.secretName=keys",
     "extraVolumeMounts[0].name=keys,extraVolumeMounts[0].mountPath=/run/keys",
+    JOBS,
+    "networkPolicy.enabled=true,networkPolicy.clients[0].podSelector.matchLabels.role=client",
+    "networkPolicy.monitoring[0].podSelector.matchLabels.role=monitor",
+    "extraObjects[0].apiVersion=v1,extraObjects[0].kind=ConfigMap,extraObjects[0].metadata.name=plain",
+    "extraObjects[1]=apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: from-{{ .Release.Name }}",
 )
 OWN_SPREAD = "topologySpreadConstraints[0].topologyKey=row"
 MUTUAL_TLS = "config.kafka.client_certificates=required"
@@ -43,11 +51,16 @@ REFUSED = {
     (*OPEN, r"podLabels.app\.kubernetes\.io/name=a"): "is reserved",
     (*OPEN, "extraVolumes[0].name=data"): "is reserved",
     (*OPEN, "serviceAccount.annotations.role=r"): "needs serviceAccount.create",
+    (*OPEN, "podAnnotations.ottla/config=a"): "is reserved",
+    (*NODE_PORTS, "external.firstNodePort=30091"): "firstNodePort",
+    (*NODE_PORTS, "replicas=11"): "at most 10 brokers",
 }
 """Values, and a part of the error."""
 UNSET = (
     "rackFromZone=null,zoneSpread=null,registry=null,gateway=null,external=null",
     "serviceAccount=null,podLabels=null,extraVolumes=null,extraVolumeMounts=null",
+    "drainOnScaleDown=null,skipChecks=null,apply=null,networkPolicy=null,extraObjects=null",
+    "security.passwordVersion=null,security.certificateVersion=null",
 )
 """What `helm upgrade --reuse-values` leaves unset in a release of chart 0.2.0."""
 
@@ -94,10 +107,69 @@ def check_external_listener(made: Made, full: list[Manifest]) -> None:
     expect("client certificates", variables["OTTLA_KAFKA_LISTENER_EXTERNAL_CLIENT_CERTIFICATES"], "required")
 
 
+def check_node_ports(made: Made) -> None:
+    manifests = rendered(made, *NODE_PORTS, "replicas=10")
+    services = [it["spec"] for it in of_kind(manifests, "Service") if it["spec"].get("type") == "NodePort"]
+    expect("node ports", [port["nodePort"] for it in services for port in it["ports"]], list(range(30090, 30100)))
+    (container,) = pod_of(manifests)["containers"]
+    for ordinal, service in enumerate(services):
+        name = service["selector"]["statefulset.kubernetes.io/pod-name"]
+        expect("the selected pod", name, f"ottla-{ordinal}")
+        advertised = container_environment(container, name, ordinal)["OTTLA_KAFKA_LISTENER_EXTERNAL_ADVERTISE"]
+        expect("the advertised address", advertised, f"{name}.{DOMAIN}:{30090 + ordinal}")
+
+
+def check_jobs(made: Made, plain: list[Manifest], full: list[Manifest]) -> None:
+    check, apply = {"ottla-check": "pre-upgrade,pre-rollback"}, {"ottla-apply": "post-install,post-upgrade"}
+    for manifests, drains, wanted in (
+        (plain, False, check),
+        (full, True, check | apply | {"ottla-finish": "post-upgrade"}),
+        (rendered(made, *OPEN, JOBS, "skipChecks=true"), False, apply),
+    ):
+        jobs = of_kind(manifests, "Job")
+        hooks = {it["metadata"]["name"]: it["metadata"]["annotations"]["helm.sh/hook"] for it in jobs}
+        expect("the Jobs", hooks, wanted)
+        pods = [it["spec"]["template"] for it in jobs]
+        expect("a Job drains", any("--drain" in it["spec"]["containers"][0]["args"] for it in pods), drains)
+        selectors = [it["spec"]["selector"] for it in of_kind(manifests, "Service")]
+        selectors += [it["spec"]["selector"]["matchLabels"] for it in of_kind(manifests, "PodDisruptionBudget")]
+        matching = [it for it in selectors for pod in pods if it.items() <= pod["metadata"]["labels"].items()]
+        expect("selectors that match a Job's pod", matching, [])
+
+
+def admitted_ports(manifests: list[Manifest], labels: dict[str, str]) -> list[int]:
+    """The brokers' ports that the NetworkPolicy opens to a pod of the same namespace."""
+    (policy,) = of_kind(manifests, "NetworkPolicy")
+    every_port = [{"port": it["containerPort"]} for it in pod_of(manifests)["containers"][0]["ports"]]
+    ports = set()
+    for rule in policy["spec"]["ingress"]:
+        peers = [it["podSelector"].get("matchLabels", {}) for it in rule.get("from", [])]
+        if not peers or any(it.items() <= labels.items() for it in peers):
+            ports |= {it["port"] for it in rule.get("ports", every_port)}
+    return sorted(ports)
+
+
+def check_network_policy(made: Made, plain: list[Manifest], full: list[Manifest]) -> None:
+    expect("policies by default", of_kind(plain, "NetworkPolicy"), [])
+    (policy,) = of_kind(full, "NetworkPolicy")
+    expect("the protected pods", policy["spec"]["podSelector"], stateful_set(full)["selector"])
+    own = [it["spec"]["template"]["metadata"]["labels"] for it in of_kind(full, "StatefulSet") + of_kind(full, "Job")]
+    for labels, wanted in (
+        *((it, [8081, 8082, 9092, 9094, 9192, 9644]) for it in own),
+        ({"role": "client"}, [8081, 8082, 9092, 9094, 9644]),
+        ({"role": "monitor"}, [9094, 9644]),
+        (own[0] | {"app.kubernetes.io/instance": "other"}, [9094]),
+    ):
+        expect(f"the ports for {labels}", admitted_ports(full, labels), wanted)
+    default = rendered(made, *OPEN, "networkPolicy.enabled=true")
+    expect("the ports for any pod by default", admitted_ports(default, {}), [9092, 9644])
+
+
 def options_render_without_changing_immutable_fields(made: Made, home: Path, _after: ExitStack) -> None:
     (home / "all.yaml").write_text(run(*template(made, *EVERYTHING)))
+    (home / "node-ports.yaml").write_text(run(*template(made, *NODE_PORTS)))
     validate = programs.venv(*VALIDATORS) / "bin/kubernetes-validate"
-    run(validate, "--strict", "--kubernetes-version=1.35", home / "all.yaml")
+    run(validate, "--strict", "--kubernetes-version=1.35", home / "all.yaml", home / "node-ports.yaml")
     for values, why in REFUSED.items():
         expect_in(why, attempt_command(*template(made, *values)).stderr)
 
@@ -109,10 +181,16 @@ def options_render_without_changing_immutable_fields(made: Made, home: Path, _af
     expect("the StatefulSet apart from its pods", now, before)
     check_zones(made, plain, full)
     check_external_listener(made, full)
+    check_node_ports(made)
+    check_jobs(made, plain, full)
+    check_network_policy(made, plain, full)
+    maps = sorted(it["metadata"]["name"] for it in of_kind(full, "ConfigMap"))
+    expect("ConfigMaps with the extra objects", maps, ["from-ottla", "ottla", "ottla-definitions", "plain"])
 
     pod, (account,) = pod_of(full), of_kind(full, "ServiceAccount")
     expect("the account", pod["serviceAccountName"], account["metadata"]["name"])
-    expect("the extra volume", pod["volumes"][-1], {"name": "keys", "secret": {"secretName": "keys"}})
+    extra = [it for it in pod["volumes"] if it["name"] == "keys"]
+    expect("the extra volume", extra, [{"name": "keys", "secret": {"secretName": "keys"}}])
     expect("its mount", pod["containers"][0]["volumeMounts"][-1], {"name": "keys", "mountPath": "/run/keys"})
     for manifests, wanted in ((plain, [9092, 9644]), (full, [8081, 8082, 9092, 9644])):
         (service,) = (it for it in of_kind(manifests, "Service") if it["metadata"]["name"] == "ottla")
@@ -130,7 +208,7 @@ def start_brokers(
     addresses = [f"10.0.0.{ordinal + 1}" for ordinal in range(stateful_set(manifests)["replicas"])]
     names = "".join(f"{address} ottla-{n}.{PODS} ottla-{n}.{DOMAIN}\n" for n, address in enumerate(addresses))
     home.mkdir()
-    hosts.write_text(f"{addresses[0]} {HOST}\n{names}")
+    hosts.write_text(f"{addresses[0]} {HOST} {PEERS}. {PODS}.\n{names}")
     inside: list[Word] = ["ip", "netns", "exec", namespace]
     inside += ["sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', hosts]
     (container,) = pod_of(manifests)["containers"]
@@ -144,9 +222,11 @@ def start_brokers(
         def translate(text: str) -> str:
             return re.sub("|".join(mounts), lambda found: mounts[found[0]], text).replace("0.0.0.0:", f"{address}:")
 
+        for path, text in annotation_files(stateful_set(manifests)["template"], "config").items():
+            file = home / f"config-{ordinal}" / path
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(translate(text))
         config = home / f"config-{ordinal}/ottla.toml"
-        config.parent.mkdir()
-        config.write_text(translate(of_kind(manifests, "ConfigMap")[0]["data"]["ottla.toml"]))
         variables = container_environment(container, f"ottla-{ordinal}", ordinal)
         ottla = [*inside, "env", "-i", *(f"{name}={translate(it)}" for name, it in variables.items()), made.binary]
         run(*ottla, "config", "check", config)

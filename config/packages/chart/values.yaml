@@ -1,6 +1,9 @@
-# The number of brokers. Broker ids start at 0. To scale down, first drain the brokers with the highest ids, then lower
-# this value and remove them from the cluster.
+# The number of brokers. Broker ids start at 0. Lowering it is refused unless the brokers with the highest ids are drained.
 replicas: 3
+# Lets a lower number of replicas drain those brokers, remove them from the cluster, and delete their claims.
+drainOnScaleDown: false
+# Turns off the checks that compare an upgrade with the running release. Set it for one upgrade at most.
+skipChecks: false
 
 image:
   repository: localhost/ottla
@@ -10,18 +13,21 @@ image:
   # The names of image pull Secrets.
   pullSecrets: []
 
-# Set both tlsSecret and passwordSecret, or set open.
+# The first installation generates the Secrets that are not named here. Upgrades, rollbacks and an uninstall keep them.
 security:
   # The name of a Secret with tls.crt, tls.key and ca.crt. All brokers share this certificate.
   tlsSecret: ""
   # The name of a Secret whose "password" key holds the password of the admin user.
   passwordSecret: ""
+  # Raise these to renew the generated password, or the generated certificate with the same CA.
+  passwordVersion: 1
+  certificateVersion: 1
   # Disables TLS and authentication. Any pod that can reach the brokers can read, change and delete everything.
   open: false
 
 # The admin port, which serves the console, metrics and health probes.
 admin:
-  # Serve HTTPS with the certificate in security.tlsSecret.
+  # Serve HTTPS with the brokers' certificate.
   tls: false
   # The name of a Secret with a "token" key. If set, /metrics requires this bearer token.
   tokenSecret: ""
@@ -42,6 +48,8 @@ external:
   # Each broker advertises POD.DOMAIN:PORT, such as ottla-0.kafka.example.com:9094. Point these names at the Services.
   domain: ""
   port: 9094
+  # If set, broker N gets a NodePort Service on this port plus N instead. It must end in 0, and allows up to 10 brokers.
+  firstNodePort: 0
   # The name of a Secret with tls.crt and tls.key for these names. Defaults to the internal listener's certificate.
   tlsSecret: ""
   # Annotations of each Service. {host} is replaced by the broker's advertised host.
@@ -50,6 +58,28 @@ external:
   service:
     # Use "ClusterIP" behind a proxy that routes by TLS server name and passes TLS through.
     type: LoadBalancer
+
+# Runs `ottla apply` after each installation and upgrade.
+apply:
+  # The contents of its file: topics, users, acls and quotas.
+  definitions: {}
+  # Variables for passwords ("env:NAME"), in the format of a container's env.
+  env: []
+  # What to delete if the definitions do not list it: any of users, acls, quotas and configs. Topics are never deleted.
+  prune: []
+  # The topics whose config changes may delete records.
+  allowLoss: []
+
+# Admits only the listed peers, and keeps the inter-broker port to the brokers. The external listener stays open.
+networkPolicy:
+  enabled: false
+  # In the format of a rule's "from". Defaults to all pods of the namespace.
+  clients: []
+  # Further peers that may use only the admin port.
+  monitoring: []
+
+# More objects for the release. A string is rendered as a template.
+extraObjects: []
 
 # Additional broker configuration, by section. A change triggers a rolling restart. For example:
 #   topics:

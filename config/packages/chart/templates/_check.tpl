@@ -3,10 +3,10 @@
 {{- with .Values.security -}}
   {{- if and .open (or .tlsSecret .passwordSecret) -}}
     {{- fail "security.open cannot be combined with security.tlsSecret or security.passwordSecret: a cluster is either open or secured" -}}
-  {{- else if not (or .open (and .tlsSecret .passwordSecret)) -}}
-    {{- fail "set security.tlsSecret and security.passwordSecret (see docs/get-started/install.md), or give every pod unauthenticated access with --set security.open=true" -}}
+  {{- else if not (or .open (and .tlsSecret .passwordSecret) (include "ottla.seesCluster" $)) -}}
+    {{- fail "this render cannot see the cluster, so it would generate new credentials each time: set security.tlsSecret and security.passwordSecret (see docs/guides/kubernetes.md), or give every pod unauthenticated access with --set security.open=true" -}}
   {{- else if and $.Values.admin.tls .open -}}
-    {{- fail "admin.tls needs the certificate in security.tlsSecret" -}}
+    {{- fail "admin.tls needs the certificate of a secured cluster" -}}
   {{- end -}}
 {{- end -}}
 
@@ -22,6 +22,8 @@
     {{- fail "external.enabled needs a secured cluster: security.open would give full access to clients outside Kubernetes" -}}
   {{- else if not .Values.external.domain -}}
     {{- fail "external.enabled needs external.domain: each broker advertises POD.DOMAIN" -}}
+  {{- else if and .Values.external.firstNodePort (gt (int .Values.replicas) 10) -}}
+    {{- fail "external.firstNodePort supports at most 10 brokers: use load balancers or a proxy" -}}
   {{- end -}}
 {{- end -}}
 
@@ -47,11 +49,19 @@
   {{- end -}}
 {{- end -}}
 {{- range .Values.extraVolumes -}}
-  {{- if has .name (list "data" "config" "tls" "password" "token" "external-tls" "rack") -}}
+  {{- if has .name (list "data" "config" "tls" "password" "token" "external-tls" "rack" "definitions") -}}
     {{- fail (printf "the volume name %s is reserved: rename it in extraVolumes" .name) -}}
   {{- end -}}
 {{- end -}}
 {{- if and (.Values.serviceAccount).annotations (not (.Values.serviceAccount).create) -}}
   {{- fail "serviceAccount.annotations needs serviceAccount.create=true: the chart does not change an existing account" -}}
 {{- end -}}
+{{- range $annotation, $_ := .Values.podAnnotations -}}
+  {{- if hasPrefix "ottla/" $annotation -}}
+    {{- fail (printf "the annotation %s is reserved: remove it from podAnnotations" $annotation) -}}
+  {{- end -}}
+{{- end -}}
+
+{{- include "ottla.checkStorage" . -}}
+{{- if not .Values.skipChecks }}{{ include "ottla.checkRunning" . }}{{ end -}}
 {{- end -}}

@@ -34,6 +34,12 @@ app.kubernetes.io/name: {{ include "ottla.chartName" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
+{{/* Not the brokers' labels, which would put the Jobs' pods into the Services. */}}
+{{- define "ottla.jobSelector" -}}
+app.kubernetes.io/name: {{ printf "%s-job" (include "ottla.chartName" . | trunc 59) | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
 {{- define "ottla.labels" -}}
 {{ include "ottla.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
@@ -45,6 +51,14 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- with .Values.serviceAccount -}}
   {{- if .name }}{{ .name }}{{ else if .create }}{{ include "ottla.name" $ }}{{ end -}}
 {{- end -}}
+{{- end -}}
+
+{{/* These two are empty in an open cluster. */}}
+{{- define "ottla.tlsSecret" -}}
+{{- if not .Values.security.open }}{{ .Values.security.tlsSecret | default (printf "%s-generated-tls" (include "ottla.name" .)) }}{{ end -}}
+{{- end -}}
+{{- define "ottla.passwordSecret" -}}
+{{- if not .Values.security.open }}{{ .Values.security.passwordSecret | default (printf "%s-generated-admin" (include "ottla.name" .)) }}{{ end -}}
 {{- end -}}
 
 {{/* The optional HTTP ports that are enabled, by the name of their configuration section. */}}
@@ -66,7 +80,10 @@ gateway: 8082
 {{- $keys := pick (.Values.config.kafka | default dict) "client_certificates" "cert" "key" "ca" -}}
 {{- $_ := set $keys "protocol" "SASL_SSL" -}}
 {{- $_ := set $keys "listen" (ternary "[::]:9094" "0.0.0.0:9094" .Values.ipv6) -}}
-{{- $_ := set $keys "advertise" (printf "$(POD_NAME).%s:%s" .Values.external.domain (include "ottla.externalPort" .)) -}}
+{{- $port := include "ottla.externalPort" . -}}
+{{- /* Variables have no arithmetic, so the broker id becomes the last digit. */ -}}
+{{- with .Values.external.firstNodePort }}{{ $port = printf "%d$(OTTLA_BROKER_ID)" (div . 10) }}{{ end -}}
+{{- $_ := set $keys "advertise" (printf "$(POD_NAME).%s:%s" .Values.external.domain $port) -}}
 {{- if .Values.external.tlsSecret -}}
   {{- $_ := set $keys "cert" "/run/ottla/external-tls/tls.crt" -}}
   {{- $_ := set $keys "key" "/run/ottla/external-tls/tls.key" -}}
@@ -75,36 +92,6 @@ gateway: 8082
 - name: OTTLA_KAFKA_LISTENER_EXTERNAL_{{ upper $key }}
   value: {{ quote $value }}
 {{- end }}
-{{- end -}}
-
-{{/*
-The preStop hook's command. The image has no shell and Kubernetes expands no variables in a hook, so can-stop reads the
-broker id from OTTLA_BROKER_ID. It bootstraps from the seeds' pod names: the certificate covers them, unlike localhost,
-and they resolve while pods terminate, when the client Service may have no endpoints.
-*/}}
-{{- define "ottla.preStop" -}}
-{{- $brokers := list -}}
-{{- range until (min 3 .Values.replicas | int) -}}
-  {{- $brokers = append $brokers (printf "%s-%d.%s:9092" (include "ottla.name" $) . (include "ottla.domain" $)) -}}
-{{- end -}}
-{{- /* The last 30 seconds of the grace period are for the broker's clean shutdown. */ -}}
-{{- $timeout := sub (.Values.terminationGracePeriodSeconds | default 600 | int) 30 -}}
-{{- $command := list "/usr/bin/ottla" "cluster" "can-stop" "--wait" "--allow-offline" -}}
-{{- $command = concat $command (list (printf "--wait-timeout=%d" $timeout) (printf "--brokers=%s" (join "," $brokers))) -}}
-{{- if not .Values.security.open -}}
-  {{- $command = concat $command (list "--tls-ca=/run/ottla/tls/ca.crt" "--user=admin" "--password-file=/run/ottla/password/password") -}}
-  {{- with dig "security" "mechanisms" list .Values.config -}}
-    {{- $mechanism := without . "OAUTHBEARER" | first -}}
-    {{- if not $mechanism -}}
-      {{- fail "config.security.mechanisms needs PLAIN or a SCRAM mechanism: the preStop hook authenticates as admin" -}}
-    {{- end -}}
-    {{- $command = append $command (printf "--mechanism=%s" $mechanism) -}}
-  {{- end -}}
-  {{- if eq (dig "kafka" "client_certificates" "none" .Values.config) "required" -}}
-    {{- $command = concat $command (list "--cert=/run/ottla/tls/tls.crt" "--tls-key=/run/ottla/tls/tls.key") -}}
-  {{- end -}}
-{{- end -}}
-{{- toYaml $command -}}
 {{- end -}}
 
 {{/* The configuration file that all brokers share. */}}
@@ -139,7 +126,7 @@ and they resolve while pods terminate, when the client Service may have no endpo
   {{- $ours := get $file $section | default dict -}}
   {{- range $key, $value := $keys -}}
     {{- $full := printf "%s.%s" $section $key -}}
-    {{- if or (hasKey $ours $key) (has $full (list "broker.id" "kafka.advertise" "cluster.advertise")) -}}
+    {{- if or (hasKey $ours $key) (has $full (list "broker.id" "kafka.advertise" "cluster.advertise" "cluster.discovery" "cluster.stop_wait_seconds")) -}}
       {{- fail (printf "config.%s is set by the chart: remove it from your values" $full) -}}
     {{- end -}}
     {{- $_ := set $ours $key $value -}}

@@ -23,7 +23,7 @@ spec:
       tlsConfig:
         serverName: {{ include "ottla.host" . }}
         ca:
-          secret: {name: {{ quote .Values.security.tlsSecret }}, key: ca.crt}
+          secret: {name: {{ include "ottla.tlsSecret" . | quote }}, key: ca.crt}
       {{- end }}
       {{- with .Values.admin.tokenSecret }}
       authorization:

@@ -33,3 +33,17 @@ spec:
     - {name: kafka, port: 9092, targetPort: kafka}
     - {name: cluster, port: 9192, targetPort: cluster}
     - {name: admin, port: 9644, targetPort: admin}
+---
+# An address that leads to any pod, and that no DNS cache can make stale. Starting brokers find each other through it.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "ottla.name" . }}-peers
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "ottla.labels" . | nindent 4 }}
+    app.kubernetes.io/component: peers
+spec:
+  publishNotReadyAddresses: true
+  selector: {{- include "ottla.selector" . | nindent 4 }}
+  ports:
+    - {name: cluster, port: 9192, targetPort: cluster}

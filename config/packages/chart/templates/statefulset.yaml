@@ -1,6 +1,5 @@
+{{- include "ottla.check" . -}}
 {{- $scheme := ternary "HTTPS" "HTTP" .Values.admin.tls -}}
-{{- $secrets := dict "tls" .Values.security.tlsSecret "password" .Values.security.passwordSecret "token" .Values.admin.tokenSecret -}}
-{{- if (.Values.external).enabled }}{{ $_ := set $secrets "external-tls" .Values.external.tlsSecret }}{{ end -}}
 {{- $zoneSpread := .Values.zoneSpread | default "ScheduleAnyway" -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -22,28 +21,16 @@ spec:
     metadata:
       labels: {{- include "ottla.labels" . | nindent 8 }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
-      annotations:
-        checksum/config: {{ include "ottla.toml" . | sha256sum | quote }}
+      annotations: {{- include "ottla.files" . | nindent 8 }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       {{- with include "ottla.serviceAccount" . }}
       serviceAccountName: {{ quote . }}
       {{- end }}
-      automountServiceAccountToken: false
-      # The broker needs none of the variables that describe Services.
-      enableServiceLinks: false
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 600 | int }}
-      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ quote . }}
-        {{- end }}
-      {{- end }}
-      {{- range $key := list "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName" }}
-      {{- with get $.Values $key }}
-      {{ $key }}: {{ toJson . }}
-      {{- end }}
+      {{- include "ottla.podSettings" . | nindent 6 }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ toJson . }}
       {{- end }}
       {{- if and (not .Values.topologySpreadConstraints) (ne $zoneSpread "None") }}
       topologySpreadConstraints:
@@ -71,8 +58,7 @@ spec:
           {{- end }}
       containers:
         - name: ottla
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "ottla.image" . | nindent 10 }}
           args: [serve, --config, /etc/ottla/ottla.toml]
           env:
             - name: POD_NAME
@@ -83,18 +69,13 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
-            - name: OTTLA_KAFKA_ADVERTISE
-              value: $(POD_NAME).{{ include "ottla.domain" . }}:9092
-            - name: OTTLA_CLUSTER_ADVERTISE
-              value: $(POD_NAME).{{ include "ottla.domain" . }}:9192
             {{- if .Values.rackFromZone }}
             - name: OTTLA_BROKER_RACK
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
             {{- end }}
-            {{- if (.Values.external).enabled }}{{ include "ottla.externalEnv" . | trim | nindent 12 }}{{ end }}
-            {{- with .Values.env }}{{ toYaml . | nindent 12 }}{{ end }}
+            {{- include "ottla.env" . | nindent 12 }}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: cluster, containerPort: 9192}
@@ -108,55 +89,30 @@ spec:
           # The admin port opens when the broker is ready. Until then it may be recovering logs or waiting for peers.
           startupProbe:
             httpGet: {path: /healthz, port: admin, scheme: {{ $scheme }}}
-            periodSeconds: 2
+            periodSeconds: 1
             timeoutSeconds: 2
-            failureThreshold: 1800
+            failureThreshold: 3600
           # Not /readyz, which also succeeds while a broker is still copying its partitions.
           readinessProbe:
             httpGet: {path: /caught-up, port: admin, scheme: {{ $scheme }}}
-            periodSeconds: 5
+            periodSeconds: 2
             timeoutSeconds: 5
+            failureThreshold: 7
           livenessProbe:
             httpGet: {path: /healthz, port: admin, scheme: {{ $scheme }}}
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
-          # With parallel pod management, an update deletes a pod even while one with a lower ordinal is down.
-          lifecycle:
-            preStop:
-              exec:
-                command: {{- include "ottla.preStop" . | nindent 18 }}
-          # Shows in `kubectl describe pod` why a broker exited.
-          terminationMessagePolicy: FallbackToLogsOnError
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           volumeMounts:
             - {name: data, mountPath: /var/lib/ottla}
-            - {name: config, mountPath: /etc/ottla, readOnly: true}
-            {{- range $volume, $secret := $secrets }}{{ if $secret }}
-            - {name: {{ $volume }}, mountPath: /run/ottla/{{ $volume }}, readOnly: true}
-            {{- end }}{{ end }}
             {{- if .Values.rackFromZone }}
             # A missing label gives an empty variable, which means no rack, and the image has no shell to check for it.
             # The kubelet refuses to start a container whose subPathExpr has an empty variable.
             - {name: rack, mountPath: /run/ottla/rack, subPathExpr: $(OTTLA_BROKER_RACK), readOnly: true}
             {{- end }}
-            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
-      volumes:
-        - name: config
-          configMap:
-            name: {{ include "ottla.name" . }}
-        {{- range $volume, $secret := $secrets }}{{ if $secret }}
-        - name: {{ $volume }}
-          secret:
-            secretName: {{ quote $secret }}
-            # 0440
-            defaultMode: 288
-        {{- end }}{{ end }}
+            {{- include "ottla.mounts" . | nindent 12 }}
+      volumes: {{- include "ottla.volumes" (list . false) | nindent 8 }}
         {{- if .Values.rackFromZone }}
         # Not an emptyDir, which would make `kubectl drain` refuse to evict the pod.
         - name: rack
@@ -166,7 +122,6 @@ spec:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
         {{- end }}
-        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,0 +1,101 @@
+{{/* Compares the values with what is running. `lookup` finds nothing in a render without a cluster. */}}
+
+{{/* Not empty if this render can see the cluster. */}}
+{{- define "ottla.seesCluster" -}}
+{{- if lookup "apps/v1" "StatefulSet" .Release.Namespace "" }}true{{ end -}}
+{{- end -}}
+
+{{/* The running pods' spec. Pods outlive their StatefulSet while its volumes are being grown. */}}
+{{- define "ottla.runningPod" -}}
+{{- $name := include "ottla.name" . -}}
+{{- $pod := lookup "v1" "Pod" .Release.Namespace (printf "%s-0" $name) -}}
+{{- $spec := ternary dict (dig "spec" dict $pod) (hasKey (dig "metadata" dict $pod) "deletionTimestamp") -}}
+{{- lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "template" "spec" $spec | toJson -}}
+{{- end -}}
+
+{{/* The running number of brokers, or else the new one. */}}
+{{- define "ottla.runningReplicas" -}}
+{{- lookup "apps/v1" "StatefulSet" .Release.Namespace (include "ottla.name" .) | dig "spec" "replicas" .Values.replicas -}}
+{{- end -}}
+
+{{/* Takes the root context and a broker id. Not empty if that broker's claim exists. */}}
+{{- define "ottla.hasClaim" -}}
+{{- $root := first . -}}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" $root.Release.Namespace (printf "data-%s-%d" (include "ottla.name" $root) (last . | int)) -}}
+{{- if and $claim (not $claim.metadata.deletionTimestamp) }}true{{ end -}}
+{{- end -}}
+
+{{/* The API server rewrites a quantity such as 1024Gi. */}}
+{{- define "ottla.bytes" -}}
+{{- $units := dict "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 "m" 0.001 -}}
+{{- $unit := regexFind "[A-Za-z]*$" (toString .) -}}
+{{- mulf (toString . | trimSuffix $unit | float64) (get $units $unit | default 1) | ceil | int64 -}}
+{{- end -}}
+
+{{- define "ottla.checkStorage" -}}
+{{- $name := include "ottla.name" . -}}
+{{- $kubectl := printf "kubectl --namespace %s" .Release.Namespace -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+  {{- $claim := (first .spec.volumeClaimTemplates).spec -}}
+  {{- $size := $claim.resources.requests.storage -}}
+  {{- $growth := sub (include "ottla.bytes" $.Values.storage.size) (include "ottla.bytes" $size) -}}
+  {{- if ne ($claim.storageClassName | default "") $.Values.storage.className -}}
+    {{- fail (printf "storage.className cannot change: set it to %q again" ($claim.storageClassName | default "")) -}}
+  {{- else if lt $growth 0 -}}
+    {{- fail (printf "storage.size cannot shrink: set it to %s again" $size) -}}
+  {{- else if gt $growth 0 -}}
+    {{- $claims := list -}}
+    {{- range until (int .spec.replicas) }}{{ $claims = append $claims (printf "data-%s-%d" $name .) }}{{ end -}}
+    {{- $patch := dict "spec" (dict "resources" (dict "requests" (dict "storage" $.Values.storage.size))) | toJson -}}
+    {{- fail (printf "to raise storage.size from %s, run these commands, which stop no broker, and then repeat the upgrade:\n  %s patch pvc %s --patch '%s'\n  %s delete statefulset %s --cascade=orphan" $size $kubectl (join " " $claims) $patch $kubectl $name) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "ottla.checkRunning" -}}
+{{- $name := include "ottla.name" . -}}
+{{- $pod := include "ottla.runningPod" . | fromJson -}}
+{{- $skip := " (skipChecks=true overrides this)" -}}
+{{- $mounted := dict -}}
+{{- range $volume := $pod.volumes }}{{ with .secret }}{{ $_ := set $mounted $volume.name .secretName }}{{ end }}{{ end -}}
+{{- $wanted := dict "tls" (include "ottla.tlsSecret" .) "password" (include "ottla.passwordSecret" .) -}}
+
+{{- if $pod -}}
+  {{- if and .Values.security.open $mounted.tls -}}
+    {{- fail (printf "the running cluster is secured, and the chart cannot open it: remove security.open%s" $skip) -}}
+  {{- else if not (or .Values.security.open $mounted.tls) -}}
+    {{- fail (printf "the running cluster is open, and the chart cannot secure it: set security.open=true, or see docs/guides/security.md#secure-a-running-cluster%s" $skip) -}}
+  {{- end -}}
+  {{- range $volume, $secret := $wanted -}}
+    {{- $key := printf "%sSecret" $volume -}}
+    {{- if and $secret (ne $secret (get $mounted $volume)) -}}
+      {{- if not (get $.Values.security $key) -}}
+        {{- fail (printf "this would replace the running credentials with generated ones: set security.%s=%s again%s" $key (get $mounted $volume) $skip) -}}
+      {{- else if and (eq $volume "password") (first $pod.containers).lifecycle -}}
+        {{- fail (printf "the running pods stop unchecked while the passwords differ: upgrade the chart first, and change security.passwordSecret afterward%s" $skip) -}}
+      {{- end -}}
+    {{- end -}}
+  {{- end -}}
+{{- else -}}
+  {{- $selector := include "ottla.selector" . | fromYaml -}}
+  {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items -}}
+    {{- if and $.Release.IsUpgrade (deepEqual .spec.selector.matchLabels $selector) -}}
+      {{- fail (printf "this would replace the brokers with empty ones named %s: set fullnameOverride=%s%s" $name .metadata.name $skip) -}}
+    {{- end -}}
+  {{- end -}}
+  {{- if include "ottla.hasClaim" (list . .Values.replicas) -}}
+    {{- fail (printf "an earlier release had more than %v brokers: raise replicas, or delete the claims of the removed ones, such as data-%s-%v%s" .Values.replicas $name .Values.replicas $skip) -}}
+  {{- end -}}
+{{- end -}}
+
+{{- /* Credentials are generated only for a cluster without data. */ -}}
+{{- if or $pod (include "ottla.hasClaim" (list . 0)) -}}
+  {{- range $volume, $secret := $wanted -}}
+    {{- $key := printf "%sSecret" $volume -}}
+    {{- $source := ternary (printf "%s-generated-ca" $name) $secret (eq $volume "tls") -}}
+    {{- if and $secret (not (get $.Values.security $key)) (not (lookup "v1" "Secret" $.Release.Namespace $source)) -}}
+      {{- fail (printf "the cluster has data, but the Secret %s does not exist: restore it, or set security.%s or security.open as before%s" $source $key $skip) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
