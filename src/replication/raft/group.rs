@@ -31,8 +31,8 @@ use crate::node::Node;
 use crate::runtime::GroupScope;
 use crate::settings::RENEW_AFTER;
 use crate::shared_machine::SharedMachine;
-use crate::transport::ReplicaHandle;
 use crate::transport::client::GroupNetwork;
+use crate::transport::{ReplicaHandle, VotePolicy};
 use crate::types::{Applied, Callback, Command, Runtime, TypeConfig, log_id, raft_log_id};
 
 /// The configuration and dependencies needed to start a Raft group.
@@ -802,6 +802,10 @@ impl Group {
         done: impl FnOnce(Result<Proposed, ProposeError>) + Send + 'static,
     ) {
         let promise = CompletionGuard(Some(done));
+        // Unlike a partition's replica, this one stays open after a revert, and keeps its entries.
+        if self.id == PartitionId::CONTROLLER && !self.parts.node.may_lead(self.id, term) {
+            return promise.complete(Err(ProposeError::NotLeader));
+        }
         // If the core has stopped, the dropped `CompletionGuard` reports the error to the caller.
         let Ok(raft) = self.core.awake().await else {
             return;

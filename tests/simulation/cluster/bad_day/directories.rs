@@ -167,6 +167,7 @@ pub async fn resume_from_memory(mut setup: Setup, seed: u64) -> Result<(), Strin
     later.version.count += 1_000;
 
     let controller = fleet.running(victim).expect("it runs").controller.clone();
+    let old_term = controller.log().state().last.map(|it| it.term);
     fleet.switch.unplug(victim);
     if proposes {
         let change = controller.change(|it| it.decide_producer_ids().map(|it| (vec![it.0], ())));
@@ -187,7 +188,9 @@ pub async fn resume_from_memory(mut setup: Setup, seed: u64) -> Result<(), Strin
         let witness = node.witness().expect("it is set");
         witness.read(|it| !it.is_reverted() && it.own.version.epoch > later.version.epoch)
     };
-    let suspect = || controller.group().suspect_tail();
+    // In a later term, it may lead again.
+    let is_old = || controller.log().state().last.map(|it| it.term) == old_term;
+    let suspect = || controller.group().suspect_tail().filter(|_| is_old());
     until("the directory has a new epoch, or must restart", || {
         has_new_epoch(&resumed) || suspect().is_some()
     })
