@@ -13,6 +13,8 @@ from made import PATIENCE_SECONDS, Kcat, Made, attempt_command, expect_in, run
 from pods import Manifest, Pods, container_environment, of_kind
 
 from harness import programs
+from harness.brokers import ROOT
+from features.migration.clusters import blocks
 from harness.table import eventually, expect
 
 HOST = "ottla.streams.svc.cluster.local"
@@ -68,7 +70,22 @@ def check_stop_wait(made: Made, grace_seconds: int, *values: str) -> None:
     expect("the wait", variables["OTTLA_CLUSTER_STOP_WAIT_SECONDS"], str(grace_seconds - 30))
 
 
+def guide(heading: str) -> str:
+    return "".join(blocks(heading, "sh", ROOT / "docs/guides/kubernetes.md"))
+
+
+def check_opening_task(made: Made) -> None:
+    """The guide's commands must name a pod and a port that the chart has."""
+    manifests, commands = rendered(made, *CLOSED), guide("Install")
+    name = of_kind(manifests, "StatefulSet")[0]["metadata"]["name"]
+    (service,) = (it for it in of_kind(manifests, "Service") if it["metadata"]["name"] == name)
+    (port,) = (it["port"] for it in service["spec"]["ports"] if it["name"] == "admin")
+    for words in (f"helm install {name} ", f"exec {name}-0 ", f"service/{name} {port}"):
+        expect_in(words, commands)
+
+
 def the_manifests_are_valid(made: Made, home: Path, _after: ExitStack) -> None:
+    check_opening_task(made)
     validate = [programs.venv(*VALIDATORS) / "bin/kubernetes-validate", "--strict", "--kubernetes-version=1.28"]
     files = []
     for number, values in enumerate((OPEN, (*CLOSED, *THE_REST))):

@@ -82,6 +82,17 @@ def two_brokers(machine: Machine) -> None:
     found.names("two seeds", "broker-count", "warning", "two brokers", "a third broker")
 
 
+def two_brokers_on_one_host(machine: Machine) -> None:
+    nodes = [machine.node() for _ in range(3)]
+    for number, node in enumerate(nodes, 1):
+        advertised = f"localhost:{node.port}" if number == 3 else node.address
+        node.write({"broker.id": number, "cluster.seeds": [it.seed for it in nodes], "kafka.advertise": advertised})
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda broker: broker.start(), [machine.broker(node) for node in nodes]))
+    eventually("the warning", lambda: "racks" in machine.doctor(nodes[0]).checks("warning"), True, 60)
+    machine.doctor(nodes[0]).names("two of three brokers share a host", "racks", "warning", "on 127.0.0.1", "broker.rack")
+
+
 def released_directory(machine: Machine) -> None:
     node, other = machine.node(), machine.node()
     shutil.copytree(ALL_TESTS / "golden" / "data-5cbd310", node.data)
@@ -94,4 +105,4 @@ def released_directory(machine: Machine) -> None:
     found.names("a broker of another cluster", "broker-answers", "problem", "but the data directory belongs to", "--brokers")
 
 
-TESTS = (three_brokers, two_brokers, released_directory)
+TESTS = (three_brokers, two_brokers, two_brokers_on_one_host, released_directory)

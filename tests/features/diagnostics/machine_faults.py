@@ -13,7 +13,7 @@ from machine import DISK_CHECKS, PUBLIC, UNPRIVILEGED, Machine
 
 from harness.table import eventually, expect
 
-NEED_A_BROKER = ["broker-answers", "clock-skew", "health", "level", "replicas", "versions", "queues"]
+NEED_A_BROKER = ["broker-answers", "clock-skew", "health", "level", "replicas", "versions", "queues", "racks"]
 
 
 def a_well_broker_has_no_finding(machine: Machine) -> None:
