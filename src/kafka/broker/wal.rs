@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_base::flaws::Flaws;
+use ottla_controller::ControllerHandle;
 use ottla_flush::Flusher;
 use ottla_flush::blocking::on_disk;
 use ottla_log::disk::{Disk, Lane};
@@ -13,6 +14,7 @@ use ottla_log::journal::Journal;
 use ottla_log::wal;
 use ottla_log::wal::{Wal, WalReplayReport};
 use ottla_log::witness::Witness;
+use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 use tokio::sync::watch;
 
 use crate::error::BrokerError;
@@ -27,18 +29,18 @@ fn replay_error(source: io::Error) -> IdentityError {
     }
 }
 
-/// Fails if the last run left records in the WAL, and one of its files is gone. No log shows what it
-/// lacks then. Blocks on disk I/O.
+/// Fails if the last run left records in the WAL, and one of its files is incomplete. No log shows
+/// what it lacks then. Blocks on disk I/O.
 pub(super) fn check_files(disk: &Arc<dyn Disk>) -> Result<(), IdentityError> {
     if !identity::uses_wal(disk)? {
         return Ok(());
     }
-    let files = wal::unreadable_files(disk.as_ref()).map_err(replay_error)?;
-    let Some(name) = files.first() else {
+    let files = wal::incomplete_files(disk.as_ref()).map_err(replay_error)?;
+    let Some(problem) = files.first() else {
         return Ok(());
     };
     Err(replay_error(io::Error::other(format!(
-        "{name} is missing or has no header, and may have the only copy of acknowledged records: put \
+        "{problem}; the original may have the only copy of acknowledged records: put \
          it back, or accept their loss with `ottla repair --apply`"
     ))))
 }
@@ -58,7 +60,7 @@ pub(super) fn replay_accepting_loss(
     disk: &Arc<dyn Disk>,
     journal: &Arc<Journal>,
 ) -> Result<WalReplayReport, IdentityError> {
-    let files = wal::unreadable_files(disk.as_ref()).map_err(replay_error)?;
+    let files = wal::incomplete_files(disk.as_ref()).map_err(replay_error)?;
     let has_peers = |it: &Arc<Witness>| it.all_seen().next().is_some();
     // The replicas must not vote as if they had forgotten nothing (`reverted-votes`).
     if let Some(witness) = (journal.witness()).filter(|it| !files.is_empty() && has_peers(it)) {
@@ -147,11 +149,25 @@ pub(super) fn is_full(error: &IdentityError) -> bool {
 
 /// Ticks the pacer once per second. This has its own timer, so that deleted data is erased from
 /// the WAL in time even when housekeeping is slow.
-pub(super) async fn run_cleanup(flusher: Arc<Flusher>, mut stop: watch::Receiver<bool>) {
+pub(super) async fn run_cleanup(
+    flusher: Arc<Flusher>,
+    controller: Arc<ControllerHandle>,
+    mut stop: watch::Receiver<bool>,
+) {
     while tokio::time::timeout(Duration::from_secs(1), stopped(&mut stop))
         .await
         .is_err()
     {
+        follow_version(&flusher, &controller);
         flusher.tidy_wal();
+    }
+}
+
+/// Turns on the parts of the format that the cluster version allows.
+pub(super) fn follow_version(flusher: &Flusher, controller: &ControllerHandle) {
+    if let Some(wal) = flusher.wal()
+        && controller.read(ClusterMetadata::cluster_version) >= ClusterVersion::MISSING_REPLICAS
+    {
+        wal.record_lengths();
     }
 }

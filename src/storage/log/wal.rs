@@ -31,5 +31,5 @@ mod writer;
 
 pub use contents::WalCounts;
 pub use file::FILES;
-pub use recovery::{WalReplayReport, replay, unreadable_files};
+pub use recovery::{WalReplayReport, incomplete_files, replay};
 pub use writer::{FILE_BYTES, Wal};

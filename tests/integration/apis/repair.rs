@@ -290,7 +290,7 @@ fn repair_refuses_to_modify_a_controller_log_that_is_corrupt_after_its_checkpoin
 
 #[test]
 fn only_a_repair_with_apply_goes_on_without_the_write_ahead_log() {
-    for is_put_back in [true, false] {
+    for (is_put_back, is_cut) in [(true, false), (false, false), (false, true)] {
         let disk = MemDisk::inline();
         let server = Server::start_in_memory(&disk);
         let mut client = server.connect();
@@ -299,7 +299,14 @@ fn only_a_repair_with_apply_goes_on_without_the_write_ahead_log() {
         let disk = disk.crash_process();
         std::mem::forget(server);
 
-        disk.rename("wal.0", "elsewhere").unwrap();
+        let problem = if is_cut {
+            let file = disk.open("wal.0", Open::Existing).unwrap();
+            file.set_len(8192).unwrap();
+            "wal.0 is cut short"
+        } else {
+            disk.rename("wal.0", "elsewhere").unwrap();
+            "wal.0 is missing"
+        };
         let refusals = [
             run(&disk, &RepairOptions::default())
                 .map(drop)
@@ -313,7 +320,7 @@ fn only_a_repair_with_apply_goes_on_without_the_write_ahead_log() {
                 .to_string(),
         ];
         for refusal in refusals {
-            assert!(refusal.contains("wal.0 is missing"), "{refusal}");
+            assert!(refusal.contains(problem), "{refusal}");
         }
 
         match is_put_back {

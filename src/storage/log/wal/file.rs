@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::frame::{BLOCK_BYTES, HEADERS_BYTES, encode_headers};
+use super::frame::{BLOCK_BYTES, HEADERS_BYTES, LENGTH_AT, encode_headers, encode_length};
 use crate::append::space_for_batches;
 use crate::disk::{Disk, DiskFile, Open};
 
@@ -27,6 +27,8 @@ pub(super) struct WalFile {
     /// The number of bytes backed by allocated blocks. Syncing a write within this range needs no
     /// filesystem metadata update.
     pub(super) filled: u64,
+    /// The length that the header has for this epoch.
+    recorded: u64,
 }
 
 impl WalFile {
@@ -49,6 +51,7 @@ impl WalFile {
             file,
             end: 0,
             filled,
+            recorded: 0,
         };
         this.begin_epoch(epoch)?;
         Ok(this)
@@ -56,7 +59,7 @@ impl WalFile {
 
     /// Starts a new epoch, which durably invalidates all existing frames.
     pub(super) fn begin_epoch(&mut self, epoch: u64) -> io::Result<()> {
-        (self.epoch, self.end) = (epoch, 0);
+        (self.epoch, self.end, self.recorded) = (epoch, 0, 0);
         self.append(&[IoSlice::new(&encode_headers(epoch))])
     }
 
@@ -98,6 +101,18 @@ impl WalFile {
         self.end += slices.iter().map(|it| it.len() as u64).sum::<u64>();
         // A failed sync is fatal, so drop the error kind to keep it from looking like a full disk.
         self.file.sync().map_err(io::Error::other)
+    }
+
+    /// Records the length in the header, so that recovery notices a truncated copy. The length must
+    /// be durable already. The record itself becomes durable with the next frame.
+    pub(super) fn record_length(&mut self) -> io::Result<()> {
+        if self.recorded == self.filled {
+            return Ok(());
+        }
+        self.recorded = self.filled;
+        let bytes = encode_length(self.epoch, self.filled);
+        self.file
+            .write_at(LENGTH_AT as u64, &[IoSlice::new(&bytes)])
     }
 }
 

@@ -4,6 +4,7 @@
 //! | | Fields, big-endian |
 //! |---|---|
 //! | file header | CRC, magic, epoch |
+//! | length, in the second header's block (optional) | CRC of the epoch and the length, a durable length of the file |
 //! | frame | CRC of the frame header, length of the frame header, frame header, the bytes of each record, zero padding |
 //! | frame header | epoch, sequence number, record locations; epoch and record locations of the previous frame |
 //! | record location | partition, log position after the record, record length, record CRC |
@@ -19,6 +20,8 @@ pub(super) const BLOCK_BYTES: usize = 4096;
 /// The position of the first frame in a file.
 pub(super) const HEADERS_BYTES: usize = 2 * BLOCK_BYTES;
 const MAGIC: [u8; 4] = *b"OTW1";
+/// The position of the recorded length. It has a sector of its own, where earlier releases ignore it.
+pub(super) const LENGTH_AT: usize = BLOCK_BYTES + 512;
 const PLACE_BYTES: usize = 80;
 /// The size of a frame header without record locations, including its CRC and length.
 const HEAD_BYTES: usize = 40;
@@ -202,4 +205,17 @@ pub(super) fn decode_headers(file: &[u8]) -> Option<u64> {
         let epoch = u64::from_be_bytes(*block.get(8..)?.first_chunk()?);
         (block[..16] == encode_headers(epoch)[..16]).then_some(epoch)
     })
+}
+
+pub(super) fn encode_length(epoch: u64, length: u64) -> Vec<u8> {
+    let length = length.to_be_bytes();
+    let crc = crc32c(&[&epoch.to_be_bytes(), &length]);
+    [&crc.to_be_bytes()[..], &length].concat()
+}
+
+/// Returns a length that the file has durably had in this epoch, if one was recorded.
+pub(super) fn decode_length(epoch: u64, file: &[u8]) -> Option<u64> {
+    let stored = file.get(LENGTH_AT..)?;
+    let length = u64::from_be_bytes(*stored.get(4..)?.first_chunk()?);
+    (stored.starts_with(&encode_length(epoch, length))).then_some(length)
 }

@@ -10,7 +10,9 @@ use ottla_base::ids::PartitionId;
 use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
 
 use super::file::FILES;
-use super::frame::{BLOCK_BYTES, Frame, HEADERS_BYTES, RecordLocation, decode_headers};
+use super::frame::{
+    BLOCK_BYTES, Frame, HEADERS_BYTES, RecordLocation, decode_headers, decode_length,
+};
 use super::writer::FILE_BYTES;
 use crate::checkpoint::FlushedPoint;
 use crate::disk::{Disk, DiskFile, Open};
@@ -45,14 +47,14 @@ struct SegmentRecords {
 /// # Errors
 /// If a disk operation fails. The error includes the file name, and the replay can be retried.
 pub fn replay(disk: &dyn Disk, journal: &Journal, flaws: Flaws) -> io::Result<WalReplayReport> {
-    let mut replayed = WalReplayReport::default();
+    let mut replayed = WalReplayReport {
+        bytes: 0,
+        damage: incomplete_files(disk)?,
+    };
     let (mut frames, mut epochs) = (Vec::new(), Vec::new());
     for name in FILES {
         let bytes = read(disk, name, FILE_BYTES).map_err(in_file(name))?;
         let Some(epoch) = decode_headers(&bytes) else {
-            replayed
-                .damage
-                .push(format!("{name} is missing, or has no header"));
             continue;
         };
         epochs.push(epoch);
@@ -105,19 +107,37 @@ pub fn replay(disk: &dyn Disk, journal: &Journal, flaws: Flaws) -> io::Result<Wa
     Ok(replayed)
 }
 
-/// Returns the files that are missing or have no header, so that [`replay`] cannot tell which records
-/// they had. Blocks.
+/// Describes each file that is not the whole file of the last run, so that [`replay`] cannot tell which
+/// records it had. Blocks.
 ///
 /// # Errors
 /// If a disk operation fails.
 #[doc(hidden)]
-pub fn unreadable_files(disk: &dyn Disk) -> io::Result<Vec<&'static str>> {
-    let mut unreadable = Vec::new();
+pub fn incomplete_files(disk: &dyn Disk) -> io::Result<Vec<String>> {
+    let (mut problems, mut epochs) = (Vec::new(), Vec::new());
     for name in FILES {
         let headers = read(disk, name, HEADERS_BYTES as u64).map_err(in_file(name))?;
-        unreadable.extend(decode_headers(&headers).is_none().then_some(name));
+        let Some(epoch) = decode_headers(&headers) else {
+            problems.push(format!("{name} is missing, or has no header"));
+            continue;
+        };
+        epochs.push(epoch);
+        let file = disk.open(name, Open::Existing);
+        let has = file.and_then(|it| it.len()).map_err(in_file(name))?;
+        let had = decode_length(epoch, &headers).unwrap_or(HEADERS_BYTES as u64);
+        if has < had {
+            problems.push(format!("{name} is cut short, to {has} of {had} bytes"));
+        }
     }
-    Ok(unreadable)
+    // The files take turns at starting the next epoch.
+    if let [a, b] = epochs[..]
+        && a.wrapping_add(1) != b
+        && b.wrapping_add(1) != a
+    {
+        let [a, b] = FILES;
+        problems.push(format!("{a} or {b} was replaced with another file"));
+    }
+    Ok(problems)
 }
 
 fn in_file(name: &str) -> impl Fn(io::Error) -> io::Error {

@@ -97,6 +97,7 @@ impl Expected {
 #[derive(Clone, Default)]
 pub(super) struct Model {
     pub(super) logs: [Expected; 3],
+    pub(super) is_below_version_17: bool,
     flaws: Flaws,
     /// Whether the WAL is in use. A real broker records this in its data directory.
     uses_wal: bool,
@@ -168,6 +169,9 @@ impl Process {
             model.flaws,
         )?;
         model.uses_wal = true;
+        if !model.is_below_version_17 {
+            wal.record_lengths();
+        }
 
         let (logs, recovered, flushes) = (Vec::new(), Vec::new(), Vec::new());
         let mut this = Self {

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use ottla_base::flaws::Flaws;
 use ottla_base::ids::Offset;
 
-use super::frame::{BLOCK_BYTES, Frame, HEADERS_BYTES};
+use super::frame::{BLOCK_BYTES, Frame, HEADERS_BYTES, LENGTH_AT};
 use super::test_kit::Step::{Append, Drain, Erase, Recycle, Roll, Truncate, Write};
 use super::test_kit::{ALL, Model, Outcome, Process, TINY_FILE_BYTES, contents, count, partition};
-use super::{FILES, Wal};
+use super::{FILES, Wal, incomplete_files};
 use crate::disk::mem_disk::MemDisk;
 use crate::disk::{Disk, Open};
+use crate::journal::Journal;
 use crate::name::directory;
 use crate::test_kit::{assert_golden, batch, checkpoint_at, stamped};
 
@@ -39,7 +40,11 @@ fn fill(disk: &MemDisk) -> Outcome {
 
 #[test]
 fn the_wal_format_matches_the_golden_file() -> Outcome {
-    let (mut process, mut model) = begun()?;
+    let (disk, mut model) = (MemDisk::queued(), Model::default());
+    model.is_below_version_17 = true;
+    Journal::create(Arc::new(disk.clone()))?;
+    let mut process = Process::start(&disk, &mut model)?;
+    process.run(&[Write(ALL)], &mut model)?;
     // Make every field of a record location non-zero.
     process.run(&[Append(2, 1), Truncate(2, 1), Write(&[2])], &mut model)?;
     process.run(
@@ -247,6 +252,54 @@ fn a_missing_file_is_reported_and_the_other_is_replayed() -> Outcome {
         .iter()
         .zip(&mut model.logs)
         .try_for_each(|(log, expected)| expected.check(log))
+}
+
+#[test]
+fn the_recorded_length_matches_the_golden_bytes() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    process.run(&[Write(ALL)], &mut model)?;
+    let file = contents(&process.disk, FILES[0])?;
+    assert_golden("wal-length", &file[LENGTH_AT..][..16]);
+    Ok(())
+}
+
+#[test]
+fn a_file_that_is_cut_short_anywhere_is_reported() -> Outcome {
+    // The last round is in a reused file, which does not grow.
+    for (round, name) in [FILES[0], FILES[1], FILES[0]].into_iter().enumerate() {
+        let (mut process, mut model) = begun()?;
+        process.run(&[Write(ALL), Drain].repeat(round), &mut model)?;
+        process.run(&[Write(ALL); 2], &mut model)?;
+        for length in (0..TINY_FILE_BYTES).step_by(1024) {
+            let disk = process.lose_unsynced();
+            assert!(incomplete_files(&disk)?.is_empty());
+            disk.open(name, Open::Existing)?.set_len(length)?;
+            let problems = incomplete_files(&disk)?;
+            assert!(
+                matches!(&problems[..], [it] if it.starts_with(name)),
+                "{name}, {length}: {problems:?}"
+            );
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_copy_of_the_other_file_or_an_older_one_is_reported() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    let older = contents(&process.disk, FILES[0])?;
+    process.run(&[Write(ALL), Drain].repeat(2), &mut model)?;
+    process.run(&[Write(ALL)], &mut model)?;
+    for bytes in [older, contents(&process.disk, FILES[1])?] {
+        let disk = process.lose_unsynced();
+        let file = disk.open(FILES[0], Open::Existing)?;
+        file.write_at(0, &[IoSlice::new(&bytes)])?;
+        assert_eq!(
+            incomplete_files(&disk)?,
+            ["wal.0 or wal.1 was replaced with another file"]
+        );
+    }
+    Ok(())
 }
 
 #[test]

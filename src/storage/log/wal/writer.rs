@@ -45,6 +45,7 @@ pub struct Wal {
     has_full_file: AtomicBool,
     has_ended: AtomicBool,
     is_paused: AtomicBool,
+    records_lengths: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -92,6 +93,7 @@ impl Wal {
             has_full_file: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
+            records_lengths: AtomicBool::new(false),
         })
     }
 
@@ -105,6 +107,12 @@ impl Wal {
     /// Pauses or resumes the WAL. A paused WAL accepts no frames.
     pub fn set_paused(&self, is_paused: bool) {
         self.is_paused.store(is_paused, Ordering::Release);
+    }
+
+    /// Records each file's length in its header from now on, which cluster version 17 allows.
+    #[doc(hidden)]
+    pub fn record_lengths(&self) {
+        self.records_lengths.store(true, Ordering::Relaxed);
     }
 
     /// Makes several flushes durable with a single sync, instead of calling [`FlushPlan::run`] on
@@ -140,10 +148,11 @@ impl Wal {
         frame.push(IoSlice::new(&header));
         frame.extend(plans.iter().map(|plan| IoSlice::new(&copy_of(plan).1)));
         frame.push(IoSlice::new(&ZEROS[..head.padding_bytes()]));
-        writer
-            .active
-            .append(&frame)
-            .inspect_err(|_| self.has_ended.store(true, Ordering::Release))?;
+        let mut written = writer.active.append(&frame);
+        if written.is_ok() && self.records_lengths.load(Ordering::Relaxed) {
+            written = writer.active.record_length();
+        }
+        written.inspect_err(|_| self.has_ended.store(true, Ordering::Release))?;
         self.contents.lock().is_writing = false;
         writer.last = head;
         plans.iter_mut().for_each(|plan| plan.leave_unsynced());
