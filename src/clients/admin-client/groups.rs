@@ -1,11 +1,40 @@
 //! Lists groups.
 
+use ottla_cli_common::notice;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::messages::ListGroupsRequest;
 use ottla_protocol::messages::list_groups::ListedGroup;
+use ottla_state::metadata::names::OFFSETS_TOPIC;
 
-/// Queries every broker and returns all groups that the client is authorized to see.
+/// Returns all groups that the client is authorized to see. Fails while a coordinator is offline.
 pub async fn all_groups(client: &mut Client) -> Result<Vec<ListedGroup>, ClientError> {
+    let groups = available_groups(client).await?;
+    check_coordinators(client).await.map(|()| groups)
+}
+
+/// Like [`all_groups`], but only warns of an offline coordinator.
+pub async fn groups_with_warning(client: &mut Client) -> Result<Vec<ListedGroup>, ClientError> {
+    let groups = available_groups(client).await?;
+    if let Err(why) = check_coordinators(client).await {
+        notice!("ottla: warning: groups may be missing from the list: {why}");
+    }
+    Ok(groups)
+}
+
+async fn check_coordinators(client: &mut Client) -> Result<(), ClientError> {
+    let topics = client.metadata(Some(&[OFFSETS_TOPIC]), false).await?.topics;
+    let mut partitions = topics.iter().flat_map(|it| &it.partitions);
+    match partitions.find(|it| !client.is_served(it)) {
+        Some(it) => Err(ClientError::NoLeader {
+            topic: OFFSETS_TOPIC.to_owned(),
+            partition: it.partition_index,
+        }),
+        None => Ok(()),
+    }
+}
+
+/// Queries every broker. The groups of an offline coordinator are omitted without an error.
+pub async fn available_groups(client: &mut Client) -> Result<Vec<ListedGroup>, ClientError> {
     let brokers: Vec<i32> = client.brokers().keys().copied().collect();
     let mut groups = Vec::new();
     for broker in brokers {

@@ -8,7 +8,9 @@ use std::time::Duration;
 use ottla_net::BoxFuture;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
+use ottla_protocol::messages::metadata::{
+    MetadataRequestTopic, MetadataResponsePartition, MetadataResponseTopic,
+};
 use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use ottla_protocol::wire::Request;
 
@@ -164,6 +166,17 @@ impl Client {
     #[must_use]
     pub fn brokers(&self) -> &BTreeMap<i32, String> {
         &self.brokers
+    }
+
+    /// Returns whether a partition of the latest Metadata response has a leader that can serve. Ottla
+    /// still names one for an idle partition that has lost its majority.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_served(&self, partition: &MetadataResponsePartition) -> bool {
+        let is_online = |id: &&i32| self.brokers.contains_key(id);
+        let replicas = &partition.replica_nodes;
+        let has_majority = 2 * replicas.iter().filter(is_online).count() > replicas.len();
+        is_online(&&partition.leader_id) && (has_majority || !self.first.is_ottla())
     }
 
     /// Returns an endpoint with this client's credentials, so that the caller can open its own

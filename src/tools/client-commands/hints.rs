@@ -4,7 +4,7 @@
 use clap::{ArgMatches, Command, FromArgMatches};
 use ottla_admin_client::cluster_status::topic_names;
 use ottla_admin_client::configs::{suggest_group_config, suggest_topic_config};
-use ottla_admin_client::groups::all_groups;
+use ottla_admin_client::groups::available_groups;
 use ottla_cli_common::connect::{Connect, Failure};
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::notice;
@@ -135,7 +135,7 @@ pub(crate) async fn suggest_topics(client: &mut Client, typed: &[String]) -> boo
 /// Prints a similar group for each one that does not exist.
 pub(crate) async fn suggest_groups(client: &mut Client, typed: &[String]) {
     if !typed.is_empty() {
-        let known = all_groups(client).await.unwrap_or_default();
+        let known = available_groups(client).await.unwrap_or_default();
         let known: Vec<&str> = known.iter().map(|group| &*group.group_id).collect();
         suggest("group", typed, &known);
     }

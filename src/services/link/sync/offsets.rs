@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin_client::group_offsets::commits_stable_in;
-use ottla_admin_client::groups::all_groups;
+use ottla_admin_client::groups::available_groups;
 use ottla_admin_client::links::Patterns;
 use ottla_base::ids::PartitionId;
 use ottla_client::{Client, ClientError};
@@ -74,7 +74,7 @@ pub(crate) async fn read(
         BTreeMap::new()
     };
     let mut listed = BTreeMap::from_iter(synced.keys().map(|it| (it.clone(), (false, None))));
-    for group in all_groups(client).await? {
+    for group in available_groups(client).await? {
         let has_members = (!group.group_state.is_empty())
             .then(|| !["Empty", "Dead"].contains(&&*group.group_state));
         listed.insert(

@@ -1,6 +1,6 @@
 //! `ottla group list`.
 
-use ottla_admin_client::groups::all_groups;
+use ottla_admin_client::groups::groups_with_warning;
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_table};
 use ottla_cli_common::value;
@@ -43,7 +43,7 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut groups = all_groups(&mut args.connect.client().await?).await?;
+    let mut groups = groups_with_warning(&mut args.connect.client().await?).await?;
     let is_wanted = |of: &[String], value: &str| {
         of.is_empty() || of.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
     };

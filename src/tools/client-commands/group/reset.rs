@@ -6,7 +6,7 @@ use ottla_admin_client::consent::Consent;
 use ottla_admin_client::group_offsets::{
     Partition, active_members, commit, committed, non_empty_group,
 };
-use ottla_admin_client::groups::all_groups;
+use ottla_admin_client::groups::available_groups;
 use ottla_admin_client::impact;
 use ottla_admin_client::offset_reset::{Target, target_offsets};
 use ottla_admin_client::queues::describe_queue;
@@ -75,7 +75,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         .map_or_else(|| Target::Shift(args.shift.unwrap_or(0)), Target::To);
     let after = target_offsets(&mut client, &args.topics, target, &before).await?;
     if after.is_empty() {
-        let groups = all_groups(&mut client).await.unwrap_or_default();
+        let groups = available_groups(&mut client).await.unwrap_or_default();
         let similar = closest(&args.group, groups.iter().map(|it| &*it.group_id));
         let message = format!(
             "group {} has no committed offsets to reset; specify the topics with --topics{}",

@@ -2,7 +2,7 @@
 
 use std::slice;
 
-use ottla_admin_client::groups::all_groups;
+use ottla_admin_client::groups::groups_with_warning;
 use ottla_admin_client::queues::accounting::{Accounting, NOT_COUNTED};
 use ottla_admin_client::queues::risks::{Risk, Risks, find_risks};
 use ottla_admin_client::queues::survey::retention_warning;
@@ -130,7 +130,7 @@ fn warn_of_retention(queue: &Queue) {
 
 pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
-    let mut groups = all_groups(&mut client).await?;
+    let mut groups = groups_with_warning(&mut client).await?;
     groups.retain(|group| group.group_type == SHARE);
     groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
 

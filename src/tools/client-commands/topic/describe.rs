@@ -94,7 +94,7 @@ async fn describe(client: &mut Client, name: &str) -> Result<TopicDescription, C
         Ok(found) => found?,
     };
     let mut led = topic.clone();
-    (led.partitions).retain(|it| client.brokers().contains_key(&it.leader_id));
+    (led.partitions).retain(|it| client.is_served(it));
     let is_whole = led.partitions.len() == topic.partitions.len();
     if !is_whole {
         notice!(
