@@ -2,6 +2,7 @@
 
 mod access;
 mod file;
+mod json;
 mod plan;
 mod topics;
 
@@ -11,8 +12,10 @@ use ottla_admin_client::consent::Consent;
 use ottla_cli_common::connect::{self, Connect, Failure, Format};
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::value;
+use ottla_cli_common::{notice, value};
 use ottla_client::Client;
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::ListPartitionReassignmentsRequest;
 
 use self::file::Definitions;
 use self::plan::{Kind, Plan};
@@ -57,7 +60,22 @@ pub fn run(args: &Args) -> Exit {
     }
 }
 
+/// Fails unless the broker's metadata is current. A broker catches up before it answers this request.
+async fn check_current(client: &mut Client) -> Result<(), Failure> {
+    let request = ListPartitionReassignmentsRequest {
+        topics: Some(Vec::new()),
+        ..Default::default()
+    };
+    match client.call_controller(&request).await?.error_code {
+        ErrorCode::NOT_CONTROLLER | ErrorCode::REQUEST_TIMED_OUT => Err(Failure::Unavailable(
+            "the broker cannot reach the controller, so its metadata may be outdated".to_owned(),
+        )),
+        _ => Ok(()),
+    }
+}
+
 async fn make_plan(client: &mut Client, file: &Definitions, args: &Args) -> Result<Plan, Failure> {
+    Box::pin(check_current(client)).await?;
     let mut plan = Plan::default();
     let prunes = |kind| args.prune.contains(&kind);
     if let Some(wanted) = &file.topics {
@@ -108,11 +126,18 @@ async fn apply(args: &Args) -> Result<bool, Failure> {
         return Err(Failure::Rejected(why.to_owned()));
     }
     if args.consent.dry_run {
+        for loss in plan.losses.iter().filter(|_| args.format == Format::Table) {
+            notice!("ottla: this would {}", value::shown(loss));
+        }
         return Ok(plan.has_drift());
     }
     (args
         .consent
         .review_effects(&mut client, plan.losses.clone()))
     .await?;
-    Box::pin(plan.carry_out(&mut client)).await.map(|()| false)
+    Box::pin(plan.carry_out(&mut client)).await?;
+    if plan.has_drift() {
+        notice!("ottla: applied the plan");
+    }
+    Ok(false)
 }

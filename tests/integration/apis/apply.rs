@@ -64,6 +64,8 @@ fn one_refused_step_changes_nothing() {
         let plan = apply(&server, &file, &[], REFUSED);
         assert!(plan.contains("! topic orders"), "{plan}");
     }
+    let admin = "[topics.new]\n[users.admin]\npassword = \"env:CARGO_PKG_NAME\"";
+    assert!(apply(&server, admin, &[], REFUSED).contains("! user admin"));
     apply(&server, ORDERS, &["--dry-run", "--prune", "topics"], 0);
     apply(
         &server,

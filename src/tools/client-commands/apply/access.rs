@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin_client::{quotas, rules, users};
-use ottla_client::{Client, ClientError, Login};
+use ottla_client::{Client, ClientError, Connection, Login};
 use ottla_config::Mechanism;
+use ottla_protocol::messages::SaslHandshakeRequest;
 use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
 use ottla_protocol::messages::describe_client_quotas::EntityData;
+use ottla_security::ADMIN;
 use ottla_state::access::Acl;
 
 use super::file::Entity;
@@ -21,10 +23,16 @@ pub(super) async fn plan_users(
 ) -> Result<(), ClientError> {
     let present = users::describe(client, None).await?;
     let present = BTreeSet::from_iter(present.iter().map(|it| it.user.to_string()));
+    let mechanisms = Box::pin(password_mechanisms(client)).await?;
     for (name, password) in wanted {
         let (verb, detail) = match present.contains(name) {
+            false if name == ADMIN => {
+                let why = "its password belongs in the brokers' security.admin_password";
+                plan.refuse(&format!("user {name}"), why.to_owned());
+                continue;
+            }
             false => (Verb::Create, ""),
-            true => match Box::pin(accepts(client, name, password)).await? {
+            true => match Box::pin(accepts(client, &mechanisms, name, password)).await? {
                 Some(true) => continue,
                 Some(false) => (Verb::Change, "password"),
                 None => (
@@ -52,31 +60,56 @@ pub(super) async fn plan_users(
     Ok(())
 }
 
+/// Returns the mechanisms with which a password must work. Each has its own stored credential, and an
+/// interrupted run may have set only one.
+async fn password_mechanisms(client: &mut Client) -> Result<Vec<Mechanism>, ClientError> {
+    let address = client.any().await?.broker().to_owned();
+    let mut endpoint = client.endpoint(&address);
+    let Some(own) = endpoint.credentials.login.take() else {
+        return Ok(Vec::new());
+    };
+    let request = SaslHandshakeRequest {
+        mechanism: own.mechanism.name().into(),
+    };
+    let mut connection = Connection::open(&endpoint, client.timeout()).await?;
+    let offered = connection
+        .call(&request, client.timeout())
+        .await?
+        .mechanisms;
+    let mut all = vec![
+        Mechanism::Plain,
+        Mechanism::ScramSha256,
+        Mechanism::ScramSha512,
+    ];
+    all.retain(|mechanism| offered.iter().any(|it| &**it == mechanism.name()));
+    Ok(all)
+}
+
 /// Returns whether the password works, because brokers do not reveal it. That needs a SASL listener.
 async fn accepts(
     client: &mut Client,
+    mechanisms: &[Mechanism],
     user: &str,
     password: &str,
 ) -> Result<Option<bool>, ClientError> {
     let address = client.any().await?.broker().to_owned();
-    let mut credentials = client.endpoint(&address).credentials;
-    let Some(own) = credentials
-        .login
-        .take()
-        .filter(|it| it.mechanism != Mechanism::OauthBearer)
-    else {
+    let mut endpoint = client.endpoint(&address);
+    let Some(own) = (endpoint.credentials.login.take()).filter(|_| !mechanisms.is_empty()) else {
         return Ok(None);
     };
-    credentials.login = Some(Login {
-        user: user.to_owned(),
-        secret: password.to_owned(),
-        ..own
-    });
-    match Client::connect(&[address], credentials, client.timeout()).await {
-        Ok(_) => Ok(Some(true)),
-        Err(ClientError::Denied { .. }) => Ok(Some(false)),
-        Err(error) => Err(error),
+    for mechanism in mechanisms {
+        endpoint.credentials.login = Some(Login {
+            mechanism: *mechanism,
+            user: user.to_owned(),
+            secret: password.to_owned(),
+            ..own.clone()
+        });
+        match Connection::open(&endpoint, client.timeout()).await {
+            Err(ClientError::Denied { .. }) => return Ok(Some(false)),
+            opened => drop(opened?),
+        }
     }
+    Ok(Some(true))
 }
 
 pub(super) async fn plan_acls(

@@ -1,6 +1,7 @@
 //! Reads and checks the file of `ottla apply`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::Path;
 
 use ottla_admin_client::{quotas, rules};
@@ -36,7 +37,8 @@ pub(super) struct Topic {
 #[serde(deny_unknown_fields)]
 struct File {
     topics: Option<BTreeMap<String, TopicEntry>>,
-    users: Option<BTreeMap<String, UserEntry>>,
+    /// Any type, so that an error does not quote a password.
+    users: Option<BTreeMap<String, Value>>,
     acls: Option<Vec<AclEntry>>,
     quotas: Option<Vec<BTreeMap<String, Value>>>,
 }
@@ -48,13 +50,6 @@ struct TopicEntry {
     replication_factor: Option<i16>,
     #[serde(default)]
     configs: BTreeMap<String, Value>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct UserEntry {
-    /// Any type, so that an error does not quote it.
-    password: Value,
 }
 
 #[derive(Deserialize)]
@@ -97,7 +92,7 @@ impl Definitions {
 
     fn parse(text: &str, directory: &Path) -> Result<Self, String> {
         let tree: Value = match text.trim_start().starts_with('{') {
-            true => serde_json::from_str(text).map_err(|it| it.to_string())?,
+            true => super::json::parse(text).map_err(|it| it.to_string())?,
             // The full error would quote the line, which may have a password.
             false => toml::from_str(text).map_err(|error| {
                 let before = error
@@ -117,9 +112,12 @@ impl Definitions {
                 it.checked().map_err(within)?,
             ))
         };
-        let user = |(name, it): (String, UserEntry)| {
+        let user = |(name, it): (String, Value)| {
             let within = |why| format!("users.{name}: {why}");
-            let password = password(&it.password, directory).map_err(within)?;
+            let is_alone = it.as_object().is_some_and(|keys| keys.len() == 1);
+            let place = it.get("password").filter(|_| is_alone);
+            let place = place.ok_or_else(|| within("needs one key, `password`".to_owned()))?;
+            let password = password(place, directory).map_err(within)?;
             Ok::<_, String>((value::user(&name).map_err(within)?, password))
         };
         Ok(Self {
@@ -260,11 +258,18 @@ fn all_quotas(
             }
             let name = match value {
                 Value::Bool(true) if kind != key => None,
+                // Brokers store an address in this form.
+                Value::String(name) if key == "ip" => match name.parse::<IpAddr>() {
+                    Ok(address) => Some(address.to_canonical().to_string()),
+                    Err(_) => return Err(within("must be an IP address".to_owned())),
+                },
                 Value::String(name) if kind == key => Some(name.clone()),
                 _ if kind == key => return Err(within("must be a name".to_owned())),
                 _ => return Err(within("must be true".to_owned())),
             };
-            entity.insert(kind.replace('_', "-"), name);
+            if entity.insert(kind.replace('_', "-"), name).is_some() {
+                return Err(within(format!("set only one of {kind} and default_{kind}")));
+            }
         }
         if entity.is_empty() || all.insert(entity, rates).is_some() {
             return Err(format!(
@@ -296,6 +301,12 @@ mod tests {
     }
 
     #[test]
+    fn an_address_has_the_form_in_which_brokers_store_it() {
+        let quotas = |ip| parse(&format!("[[quotas]]\nip = \"{ip}\"")).unwrap().quotas;
+        assert_eq!(quotas("0:0:0:0:0:0:0:1"), quotas("::1"));
+    }
+
+    #[test]
     fn mistakes_are_named_without_quoting_a_password() {
         for (text, expected) in [
             ("[topics.a]\npartition = 3", "unknown field `partition`"),
@@ -304,6 +315,12 @@ mod tests {
                 "not the password itself",
             ),
             ("[users.a]\npassword = hunter2", "line 2 is not TOML"),
+            ("[users]\na = \"hunter2\"", "needs one key"),
+            (r#"{"topics": {"a": {}}, "topics": {}}"#, "duplicate key"),
+            (
+                "[[quotas]]\nuser = \"a\"\ndefault_user = true",
+                "only one of",
+            ),
             (
                 "[[acls]]\nuser = \"a\"\noperations = [\"Read\"]",
                 "acls[0]: needs",
