@@ -116,19 +116,20 @@ fn racks<'a>(brokers: impl Iterator<Item = &'a Broker>) -> Finding {
     }
     // With a single host, racks change nothing.
     let has_choice = hosts.len() > 1;
+    let has_few_racks = BTreeSet::from_iter(hosts.values().flatten()).len() < 3;
     hosts.retain(|_, racks| {
         let is_split = racks.contains(&None) || BTreeSet::from_iter(&*racks).len() > 1;
-        has_choice && racks.len() > 1 && is_split
+        has_choice && racks.len() > 1 && (is_split || has_few_racks)
     });
     match hosts.keys().next() {
         None => Check::Racks.ok("no two brokers on one host can be mistaken for independent ones"),
         Some(host) => Check::Racks.finding(
             Severity::Warning,
             format!(
-                "the brokers on {host} have no rack or different racks, so a partition can have most \
-                 of its replicas on that host"
+                "the brokers on {host} have no rack or different racks, or there are fewer than \
+                 three racks, so a partition can have most of its replicas on that host"
             ),
-            "give all brokers of a host the same broker.rack",
+            "give all brokers of a host the same broker.rack, and use at least three racks",
         ),
     }
 }
@@ -305,17 +306,24 @@ mod tests {
     fn brokers_on_one_of_several_hosts_need_the_same_rack() {
         for (second, other_host, expected) in [
             (Some("a"), "b:1", Severity::Ok),
+            (Some("a"), "c:2", Severity::Warning),
             (Some("c"), "b:1", Severity::Warning),
             (None, "b:1", Severity::Warning),
-            (None, "a:3", Severity::Ok),
         ] {
-            let all = [("a:1", Some("a")), ("a:2", second), (other_host, None)];
+            let other = (other_host, other_host.split(':').next());
+            let all = [
+                ("a:1", Some("a")),
+                ("a:2", second),
+                other,
+                ("c:1", Some("c")),
+            ];
             let brokers = all.map(|(address, rack)| Broker {
                 address: Some(address.to_owned()),
                 rack: rack.map(str::to_owned),
                 ..Broker::default()
             });
             assert_eq!(racks(brokers.iter()).severity, expected, "{all:?}");
+            assert_eq!(racks(brokers[..2].iter()).severity, Severity::Ok);
         }
     }
 }
