@@ -20,11 +20,11 @@ from .workload import Workload, contains
 
 @dataclass
 class Stop:
-    """The moment at which a pod's hook had ended and its broker got SIGTERM."""
+    """The moment at which the broker of a deleted pod had exited."""
 
     ordinal: int
-    hook_exit_code: int
-    hook_seconds: float
+    has_timed_out: bool
+    seconds: float
     others_down: list[int]
 
 
@@ -84,16 +84,15 @@ class StatefulSet:
         if pod.ready and not was_ready and self.is_down(pod.ordinal):
             raise AssertionError(f"{pod.name} is ready without a record that was acknowledged before it started")
 
-        if not pod.terminating:
+        if not pod.terminating or not pod.has_exited():
             return
-        if pod.running and (code := pod.hook_exit_code()) is not None:
+        if pod.process is not None:
             down = [other for other in self.pods if other != pod.ordinal and self.is_down(other)]
             down += [other for other in range(self.replicas) if other not in self.pods]
-            self.stops.append(Stop(pod.ordinal, code, time.monotonic() - pod.deleted_at, sorted(down)))
-            pod.terminate()
-        if pod.has_exited():
-            del self.pods[pod.ordinal]
-            self.after_exit(pod)
+            has_timed_out = pod.has_logged("stopping although partitions may need this broker")
+            self.stops.append(Stop(pod.ordinal, has_timed_out, time.monotonic() - pod.deleted_at, sorted(down)))
+        del self.pods[pod.ordinal]
+        self.after_exit(pod)
 
     def is_down(self, ordinal: int) -> bool:
         pod = self.pods[ordinal]
@@ -120,5 +119,5 @@ class StatefulSet:
         """Returns the ordinals of the pods that have stopped since the last call, in order."""
         stops, self.stops = self.stops, []
         expect("stops while another broker was down", [stop for stop in stops if stop.others_down], [])
-        expect("stops after a failed hook", [stop for stop in stops if stop.hook_exit_code], [])
+        expect("stops without an admission", [stop for stop in stops if stop.has_timed_out], [])
         return [stop.ordinal for stop in stops]

@@ -1,4 +1,4 @@
-"""Runs a pod of the rendered chart as a local process, with the chart's arguments, files, probes and preStop hook.
+"""Runs a pod of the rendered chart as a local process, with the chart's arguments, files and probes.
 
 Only locations are translated: pod names and container ports become loopback ports, and mount paths become directories.
 """
@@ -19,7 +19,6 @@ from harness.table import expect
 from .fixture import ADMIN, CLUSTER, KAFKA, Fixture, http_status
 
 PORT_KINDS = {"kafka": KAFKA, "cluster": CLUSTER, "admin": ADMIN}
-IMAGE_BINARY = "/usr/bin/ottla"
 
 
 class Release:
@@ -30,11 +29,17 @@ class Release:
         command = [helm, "template", "ottla", ROOT / "config/packages/chart", "--namespace=streams"]
         text = subprocess.check_output([*command, *(f"--set={value}" for value in values)], text=True)
         by_kind = {manifest["kind"]: manifest for manifest in yaml.safe_load_all(text) if manifest}
-        self.secrets, self.config_map = secrets, by_kind["ConfigMap"]["data"]
+        self.secrets = secrets
         self.name, self.spec = by_kind["StatefulSet"]["metadata"]["name"], by_kind["StatefulSet"]["spec"]
         self.domain = f"{self.spec['serviceName']}.streams.svc.cluster.local"
         self.pod = self.spec["template"]["spec"]
         (self.container,) = self.pod["containers"]
+        expect("lifecycle hooks, which are not modelled here", self.container.get("lifecycle"), None)
+
+    def annotation_files(self, volume: dict[str, Any]) -> dict[str, str]:
+        annotations = self.spec["template"]["metadata"]["annotations"]
+        fields = {f"metadata.annotations['{key}']": text for key, text in annotations.items()}
+        return {it["path"]: fields[it["fieldRef"]["fieldPath"]] for it in volume["downwardAPI"]["items"]}
 
 
 class Pod:
@@ -48,14 +53,14 @@ class Pod:
         self.data_dir = self.root / "data"
         self.port_kinds = {port["containerPort"]: PORT_KINDS[port["name"]] for port in self.container["ports"]}
         self.process: subprocess.Popen[bytes] | None = None
-        self.hook: subprocess.Popen[bytes] | None = None
-        self.started = self.ready = self.signalled = False
+        self.started = self.ready = False
+        self.log_start = self.log.stat().st_size if self.log.exists() else 0
         self.deleted_at: float | None = None
         fixture.cleanup.callback(self.kill)
 
     @property
     def running(self) -> bool:
-        return self.process is not None and not self.signalled
+        return self.process is not None and self.process.poll() is None
 
     @property
     def terminating(self) -> bool:
@@ -80,6 +85,8 @@ class Pod:
                 values[entry["name"]] = re.sub(r"\$\((\w+)\)", lambda found: values[found[1]], entry["value"])
             else:
                 values[entry["name"]] = fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
+        # The Services' names must not be looked up outside Kubernetes.
+        values["OTTLA_CLUSTER_DISCOVERY"] = f"localhost:{self.fixture.port(CLUSTER, 0)}"
         return {name: self.translate(value) for name, value in values.items()}
 
     def mount_volumes(self) -> None:
@@ -89,9 +96,9 @@ class Pod:
                 source = self.release.secrets[volume["secret"]["secretName"]]
                 files = {file.name: file.read_text() for file in source.iterdir()}
             else:
-                files = {name: self.translate(text) for name, text in self.release.config_map.items()}
-            (self.root / volume["name"]).mkdir(exist_ok=True)
+                files = {name: self.translate(text) for name, text in self.release.annotation_files(volume).items()}
             for name, text in files.items():
+                (self.root / volume["name"] / name).parent.mkdir(parents=True, exist_ok=True)
                 (self.root / volume["name"] / name).write_text(text)
 
     def execute(self, arguments: list[str]) -> subprocess.Popen[bytes]:
@@ -112,7 +119,7 @@ class Pod:
         return status == 200
 
     def poll(self) -> None:
-        if not self.running:
+        if self.process is None or self.terminating:
             return
         if self.process.poll() is not None:
             raise AssertionError(f"{self.name} exited by itself: {self.log.read_text()[-1000:]}")
@@ -124,22 +131,13 @@ class Pod:
             expect(f"{self.name} became unready again", was_ready and not self.ready, False)
 
     def delete(self) -> None:
-        """Starts the grace period and the hook. As in Kubernetes, no variable in the hook's command is expanded."""
-        self.deleted_at = time.monotonic()
-        if self.running and "lifecycle" in self.container:
-            program, *arguments = self.container["lifecycle"]["preStop"]["exec"]["command"]
-            expect("the hook's program (the image has no other)", program, IMAGE_BINARY)
-            flags = [self.translate(argument) for argument in arguments if argument.startswith("--brokers=")]
-            only_pods = [bool(re.fullmatch(r"--brokers=(localhost:\d+,?)+", flag)) for flag in flags]
-            expect("the hook bootstraps from pod names", only_pods, [True])
-            self.hook = self.execute(arguments)
+        """Starts the grace period, and sends SIGTERM."""
+        self.deleted_at, self.ready = time.monotonic(), False
+        if self.process is not None:
+            self.process.terminate()
 
-    def hook_exit_code(self) -> int | None:
-        return self.hook.poll() if self.hook else 0
-
-    def terminate(self) -> None:
-        self.signalled, self.ready = True, False
-        self.process.terminate()
+    def has_logged(self, text: str) -> bool:
+        return text.encode() in self.log.read_bytes()[self.log_start :]
 
     def has_exited(self) -> bool:
         """For a deleted pod. The broker must stop cleanly before the kubelet would kill it."""
@@ -153,8 +151,8 @@ class Pod:
         return True
 
     def kill(self) -> None:
-        for process in filter(None, (self.hook, self.process)):
-            process.kill()
-            process.wait()
-        self.process = self.hook = None
+        if self.process is not None:
+            self.process.kill()
+            self.process.wait()
+        self.process = None
         self.started = self.ready = False
