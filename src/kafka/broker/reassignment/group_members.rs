@@ -567,7 +567,10 @@ async fn step_membership(
     if !goal.voters.contains(&group.me())
         && let Some(target) = goal.transfer_targets(node, members).first()
     {
-        if hand_over_when_drained(node, group, Some(*target)).await == Transfer::Started {
+        // Clients may be unable to resolve the name of a broker that has just been added.
+        if !node.peers().has_just_moved(target.broker)
+            && hand_over_when_drained(node, group, Some(*target)).await == Transfer::Started
+        {
             tracing::info!(partition = %group.id(), to = %target, "transferring leadership because this replica is being removed");
         }
         return Ok(());
