@@ -127,8 +127,9 @@ podLabels: {}
 
 # With "RollingUpdate", a change restarts the brokers one at a time. With "OnDelete", you delete the pods yourself.
 updateStrategy: RollingUpdate
-# An extra pause after each broker has caught up. Rolling updates ignore it before Kubernetes 1.34.
-minReadySeconds: 30
+# An extra pause after each broker has caught up. Rolling updates ignore it before Kubernetes 1.34, and can wait twice as
+# long before 1.35.1. Brokers also wait for the clients' DNS caches by themselves.
+minReadySeconds: 15
 # A deleted pod keeps serving until every partition has an in-sync majority without it. It waits at most this long,
 # minus 30 seconds for the shutdown, and then stops regardless. Allow enough time for a broker to catch up.
 terminationGracePeriodSeconds: 600

@@ -116,7 +116,7 @@ async fn await_deletion(addresses: &[HostPort]) {
 }
 
 /// Returns whether a lookup failed with `EAI_NONAME`, of which the standard library keeps only the text.
-fn is_unknown_name(error: &str) -> bool {
+pub(crate) fn is_unknown_name(error: &str) -> bool {
     error.ends_with("not known") || error.ends_with("Name does not resolve")
 }
 

@@ -25,6 +25,23 @@
 {{- if and $claim (not $claim.metadata.deletionTimestamp) }}true{{ end -}}
 {{- end -}}
 
+{{/* Not empty if the generated admin password is missing, or older than the values ask for. */}}
+{{- define "ottla.generatesPassword" -}}
+{{- if not (or .Values.security.open .Values.security.passwordSecret) -}}
+  {{- $had := lookup "v1" "Secret" .Release.Namespace (include "ottla.passwordSecret" .) | dig "metadata" "annotations" "ottla/version" 0 | int -}}
+  {{- if gt (.Values.security.passwordVersion | default 1 | int) $had }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Not empty if the running brokers have another admin password than they will have. */}}
+{{- define "ottla.changesPassword" -}}
+{{- range (include "ottla.runningPod" . | fromJson).volumes -}}
+  {{- if and (eq .name "password") .secret -}}
+    {{- if or (include "ottla.generatesPassword" $) (ne .secret.secretName (include "ottla.passwordSecret" $)) }}true{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* The API server rewrites a quantity such as 1024Gi. */}}
 {{- define "ottla.bytes" -}}
 {{- $units := dict "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 "m" 0.001 -}}
@@ -49,6 +66,14 @@
     {{- $patch := dict "spec" (dict "resources" (dict "requests" (dict "storage" $.Values.storage.size))) | toJson -}}
     {{- fail (printf "to raise storage.size from %s, run these commands, which stop no broker, and then repeat the upgrade:\n  %s patch pvc %s --patch '%s'\n  %s delete statefulset %s --cascade=orphan" $size $kubectl (join " " $claims) $patch $kubectl $name) -}}
   {{- end -}}
+{{- else -}}
+  {{- range until (int .Values.replicas) -}}
+    {{- $claim := printf "data-%s-%d" $name . -}}
+    {{- $size := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim | dig "spec" "resources" "requests" "storage" $.Values.storage.size -}}
+    {{- if gt (sub (include "ottla.bytes" $.Values.storage.size) (include "ottla.bytes" $size)) 0 -}}
+      {{- fail (printf "the claim %s has only %s: grow it with `%s patch pvc`, or set storage.size=%s" $claim $size $kubectl $size) -}}
+    {{- end -}}
+  {{- end -}}
 {{- end -}}
 {{- end -}}
 
@@ -66,11 +91,18 @@
   {{- else if not (or .Values.security.open $mounted.tls) -}}
     {{- fail (printf "the running cluster is open, and the chart cannot secure it: set security.open=true, or see docs/guides/security.md#secure-a-running-cluster%s" $skip) -}}
   {{- end -}}
+  {{- range (first $pod.containers).env -}}
+    {{- if and (eq .name "OTTLA_CLUSTER_ADVERTISE") (not (hasSuffix (printf ".svc.%s:9192" $.Values.clusterDomain) .value)) -}}
+      {{- fail (printf "this would rename the running brokers: set clusterDomain=%s again%s" (splitList ".svc." .value | last | trimSuffix ":9192") $skip) -}}
+    {{- end -}}
+  {{- end -}}
   {{- range $volume, $secret := $wanted -}}
     {{- $key := printf "%sSecret" $volume -}}
     {{- if and $secret (ne $secret (get $mounted $volume)) -}}
       {{- if not (get $.Values.security $key) -}}
         {{- fail (printf "this would replace the running credentials with generated ones: set security.%s=%s again%s" $key (get $mounted $volume) $skip) -}}
+      {{- else if not (or $.Values.extraObjects (lookup "v1" "Secret" $.Release.Namespace $secret)) -}}
+        {{- fail (printf "the Secret %s does not exist: create it, or correct security.%s%s" $secret $key $skip) -}}
       {{- else if and (eq $volume "password") (first $pod.containers).lifecycle -}}
         {{- fail (printf "the running pods stop unchecked while the passwords differ: upgrade the chart first, and change security.passwordSecret afterward%s" $skip) -}}
       {{- end -}}
@@ -79,8 +111,12 @@
 {{- else -}}
   {{- $selector := include "ottla.selector" . | fromYaml -}}
   {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items -}}
-    {{- if and $.Release.IsUpgrade (deepEqual .spec.selector.matchLabels $selector) -}}
-      {{- fail (printf "this would replace the brokers with empty ones named %s: set fullnameOverride=%s%s" $name .metadata.name $skip) -}}
+    {{- $labels := .spec.selector.matchLabels | default dict -}}
+    {{- /* The aliases of a subchart share the release. */ -}}
+    {{- $isOurs := or $.Chart.IsRoot (deepEqual $labels $selector) (eq (dig "annotations" "ottla/chart" "" .metadata) $.Chart.Name) -}}
+    {{- $isBroker := eq (first .spec.template.spec.containers).name "ottla" -}}
+    {{- if and $.Release.IsUpgrade $isOurs $isBroker (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) -}}
+      {{- fail (printf "this would replace the brokers with empty ones named %s: set fullnameOverride=%s and nameOverride=%s%s" $name .metadata.name (get $labels "app.kubernetes.io/name") $skip) -}}
     {{- end -}}
   {{- end -}}
   {{- if include "ottla.hasClaim" (list . .Values.replicas) -}}

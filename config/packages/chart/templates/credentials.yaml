@@ -12,8 +12,8 @@ metadata:
   labels: {{- include "ottla.labels" .root | nindent 4 }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
-    # After the check of the change.
-    helm.sh/hook-weight: "1"
+    # After the check of the change, unless the check needs it.
+    helm.sh/hook-weight: {{ .weight | default 1 | quote }}
     ottla/version: {{ quote .version }}
     ottla/names: {{ quote .names }}
 data:
@@ -23,12 +23,9 @@ data:
 {{- end -}}
 
 {{- if and (not .Values.security.open) (include "ottla.seesCluster" .) -}}
-{{- if not .Values.security.passwordSecret -}}
-  {{- $name := include "ottla.passwordSecret" . -}}
+{{- if include "ottla.generatesPassword" . -}}
   {{- $version := .Values.security.passwordVersion | default 1 | int -}}
-  {{- if gt $version (lookup "v1" "Secret" .Release.Namespace $name | dig "metadata" "annotations" "ottla/version" 0 | int) -}}
-    {{- include "ottla.generatedSecret" (dict "root" . "name" $name "version" $version "names" "admin" "data" (dict "password" (randAlphaNum 32))) -}}
-  {{- end -}}
+  {{- include "ottla.generatedSecret" (dict "root" . "name" (include "ottla.passwordSecret" .) "version" $version "names" "admin" "data" (dict "password" (randAlphaNum 32))) -}}
 {{- end -}}
 
 {{- if not .Values.security.tlsSecret -}}
@@ -55,7 +52,7 @@ data:
     {{- end -}}
     {{- $signed := genSignedCert "ottla" (list "127.0.0.1") $names 3650 $ca -}}
     {{- $data := dict "ca.crt" $ca.Cert "tls.crt" $signed.Cert "tls.key" $signed.Key -}}
-    {{- include "ottla.generatedSecret" (dict "root" . "name" $name "version" (max $version $had) "names" (join "," $names) "data" $data) -}}
+    {{- include "ottla.generatedSecret" (dict "root" . "name" $name "version" (max $version $had) "names" (join "," $names) "weight" (ternary -1 1 (and (not (empty $stored)) (not $present))) "data" $data) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}

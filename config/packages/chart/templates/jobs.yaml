@@ -19,13 +19,15 @@ spec:
   podFailurePolicy:
     rules:
       # The schema of Kubernetes 1.28 requires onPodConditions.
-      - {action: FailJob, onExitCodes: {operator: NotIn, values: [3]}, onPodConditions: []}
+      - {action: FailJob, onExitCodes: {operator: NotIn, values: {{ $job.retried | default (list 3) | toJson }}}, onPodConditions: []}
   activeDeadlineSeconds: {{ $job.seconds }}
   ttlSecondsAfterFinished: 3600
   template:
     metadata:
       labels: {{- include "ottla.jobSelector" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations: {{- include "ottla.files" . | nindent 8 }}
+        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       restartPolicy: Never
       {{- include "ottla.podSettings" . | nindent 6 }}
@@ -58,19 +60,42 @@ spec:
 {{- $running := include "ottla.runningReplicas" . | int -}}
 {{- $planned := list "--config=/etc/ottla/ottla.toml" (printf "--replicas=%d" $replicas) -}}
 
+{{- $check := concat (list "cluster" "check-change") $planned (list (printf "--next-host=%s-%d.%s." $name $replicas (include "ottla.domain" .))) -}}
+
+{{- /* A rollback replays this Job long after it was rendered, so it must not depend on what was running then. */ -}}
+{{- include "ottla.job" (dict "root" . "name" "rollback" "hook" "pre-rollback" "args" (append $check "--rollback") "seconds" 180) -}}
+
+{{- /* The brokers of an uninstalled release would take the new Services for their own, and wait for each other. */ -}}
+{{- $leaving := list -}}
+{{- range until (ternary $replicas 0 .Release.IsInstall) -}}
+  {{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .) -}}
+  {{- $ip := dig "status" "podIP" "" $pod -}}
+  {{- if and $ip (dig "metadata" "deletionTimestamp" "" $pod) -}}
+    {{- $leaving = append $leaving (printf (ternary "--await-stop=[%s]:9192" "--await-stop=%s:9192" (contains ":" $ip)) $ip) -}}
+  {{- end -}}
+{{- end -}}
+{{- if $leaving -}}
+  {{- include "ottla.job" (dict "root" . "name" "wait" "hook" "pre-install" "args" (concat (list "cluster" "finish-change") $planned $leaving) "seconds" 900) -}}
+{{- end -}}
+
 {{- if not .Values.skipChecks -}}
-  {{- $args := concat (list "cluster" "check-change") $planned (list (printf "--next-host=%s-%d.%s." $name $replicas (include "ottla.domain" .))) -}}
+  {{- $args := $check -}}
   {{- range untilStep $running $replicas 1 -}}
     {{- if include "ottla.hasClaim" (list $ .) }}{{ $args = append $args (printf "--returning=%d" .) }}{{ end -}}
   {{- end -}}
+  {{- if or (gt $running $replicas) (include "ottla.hasClaim" (list . $replicas)) }}{{ $args = append $args "--shrinks" }}{{ end -}}
   {{- $drains := not (empty .Values.drainOnScaleDown) -}}
   {{- if $drains }}{{ $args = append $args "--drain" }}{{ end -}}
-  {{- include "ottla.job" (dict "root" . "name" "check" "hook" "pre-upgrade,pre-rollback" "args" $args "seconds" (ternary 86400 180 $drains)) -}}
+  {{- include "ottla.job" (dict "root" . "name" "check" "hook" "pre-upgrade" "args" $args "seconds" (ternary 86400 180 $drains)) -}}
 {{- end -}}
 
 {{- if and .Values.drainOnScaleDown (not .Values.skipChecks) -}}
   {{- $args := concat (list "cluster" "finish-change") $planned -}}
-  {{- include "ottla.job" (dict "root" . "name" "finish" "hook" "post-upgrade" "args" $args "seconds" 900) -}}
+  {{- include "ottla.job" (dict "root" . "name" "finish" "hook" "post-upgrade" "weight" -1 "args" $args "seconds" 900) -}}
+  {{- /* Helm 3 takes the deletion of a waiting Job for its success. This one does not wait. */ -}}
+  {{- if gt $running $replicas -}}
+    {{- include "ottla.job" (dict "root" . "name" "confirm" "hook" "post-upgrade" "args" (append $args "--confirm") "seconds" 180) -}}
+  {{- end -}}
   {{- /* Before it creates a hook, Helm deletes the object of that name. It gets here only if the brokers were removed. */ -}}
   {{- range untilStep $replicas $running 1 }}
 ---
@@ -103,5 +128,7 @@ data:
   {{- $args := list "apply" "--file=/run/ottla/definitions/definitions.json" -}}
   {{- range $.Values.apply.prune }}{{ $args = append $args (printf "--prune=%s" .) }}{{ end -}}
   {{- range $.Values.apply.allowLoss }}{{ $args = append $args (printf "--allow-loss=%s" .) }}{{ end -}}
-  {{- include "ottla.job" (dict "root" $ "name" "apply" "hook" "post-install,post-upgrade" "weight" 2 "args" $args "seconds" 900 "env" $.Values.apply.env "file" (printf "%s-definitions" $name)) -}}
+  {{- /* Brokers refuse a new admin password until they have it, which takes a minute or their restart. */ -}}
+  {{- $retried := ternary (list 1 3) (list 3) (not (empty (include "ottla.changesPassword" $))) -}}
+  {{- include "ottla.job" (dict "root" $ "name" "apply" "hook" "post-install,post-upgrade" "weight" 2 "retried" $retried "args" $args "seconds" 900 "env" $.Values.apply.env "file" (printf "%s-definitions" $name)) -}}
 {{- end }}

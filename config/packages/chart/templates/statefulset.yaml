@@ -7,6 +7,8 @@ metadata:
   name: {{ include "ottla.name" . }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "ottla.labels" . | nindent 4 }}
+  annotations:
+    ottla/chart: {{ quote .Chart.Name }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "ottla.name" . }}-brokers

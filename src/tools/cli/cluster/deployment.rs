@@ -22,9 +22,11 @@ use tokio::time::sleep;
 use super::{drain, remove};
 use crate::config::{environment, load};
 use crate::peer_client;
+use crate::safe_stop::is_unknown_name;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_ATTEMPTS: u32 = 4;
 
 /// The brokers as they will be after the change.
 #[derive(Debug, clap::Args)]
@@ -46,12 +48,18 @@ pub struct CheckArgs {
     /// The host name of the first broker that would be deleted. If it resolves, that broker exists.
     #[arg(long, value_name = "HOST", value_parser = value::name)]
     next_host: Option<String>,
+    /// The caller knows that brokers would be deleted, whether or not their names resolve.
+    #[arg(long)]
+    shrinks: bool,
     /// A broker that would be added with the volume of an earlier one; may be repeated.
     #[arg(long, value_name = "BROKER", value_parser = value::number(0, i32::MAX))]
     returning: Vec<i32>,
     /// Drain the brokers that would be deleted.
     #[arg(long)]
     drain: bool,
+    /// The change is a Helm rollback, so a refusal says how to continue after one.
+    #[arg(long, conflicts_with = "drain")]
+    rollback: bool,
 }
 
 /// Remove the drained brokers that a change has deleted, once they have stopped.
@@ -60,6 +68,12 @@ pub struct CheckArgs {
 pub struct FinishArgs {
     #[command(flatten)]
     planned: Planned,
+    /// Do not remove anything, but wait until no broker listens at this address; may be repeated.
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "confirm", value_parser = value::name)]
+    await_stop: Vec<String>,
+    /// Do not wait or remove anything, but fail unless the brokers have been removed.
+    #[arg(long, conflicts_with = "dry_run")]
+    confirm: bool,
     /// Only list the brokers.
     #[arg(long)]
     dry_run: bool,
@@ -81,19 +95,53 @@ impl Planned {
 fn peer_network(config: &Config) -> Result<Arc<dyn Network>, Failure> {
     let (network, clock): (Arc<dyn Network>, Arc<dyn Clock>) =
         (Arc::new(TokioNetwork), Arc::new(SystemClock));
-    let security = Security::open(config, &network, &clock).map_err(Failure::Usage)?;
+    // The same change may be about to create the other certificates and secrets.
+    let mut only_peers = Config {
+        tls: config.tls.clone(),
+        cluster: config.cluster.clone(),
+        ..Config::default()
+    };
+    only_peers.cluster.tls = Some(config.peer_tls());
+    let security = Security::open(&only_peers, &network, &clock).map_err(Failure::Usage)?;
     Ok(Arc::clone(&security.peer_network))
 }
 
 /// Returns the inter-broker addresses at which something listens.
 async fn running(config: &Config) -> Vec<String> {
     let addresses = config.cluster.seeds.iter().chain(&config.cluster.discovery);
+    listening(addresses.map(ToString::to_string).collect()).await
+}
+
+async fn listening(addresses: Vec<String>) -> Vec<String> {
     let probe = async |address: String| {
         let connected = TokioNetwork.connect_within(&address, CONNECT_TIMEOUT).await;
         connected.is_ok().then_some(address)
     };
-    let found = join_all(addresses.map(ToString::to_string).map(probe)).await;
+    let found = join_all(addresses.into_iter().map(probe)).await;
     found.into_iter().flatten().collect()
+}
+
+/// Like [`running`], but tries again, because a network policy can take a moment to admit a new pod.
+async fn running_soon(config: &Config) -> Vec<String> {
+    for _ in 1..PROBE_ATTEMPTS {
+        let found = running(config).await;
+        if !found.is_empty() {
+            return found;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    running(config).await
+}
+
+/// Returns whether DNS has the name. A lookup that fails shows neither.
+async fn exists(host: &str) -> Result<bool, Failure> {
+    match lookup_host((host, 0)).await {
+        Ok(_) => Ok(true),
+        Err(error) if is_unknown_name(&error.to_string()) => Ok(false),
+        Err(error) => Err(Failure::Unavailable(format!(
+            "cannot tell whether {host} exists ({error}): check that this pod can reach DNS"
+        ))),
+    }
 }
 
 async fn connect(config: &Config, running: &[String]) -> Result<(Client, Health), Failure> {
@@ -126,12 +174,39 @@ async fn check_compatible(config: &Config, running: &[String]) -> Result<(), Fai
 }
 
 pub(super) async fn check(args: &CheckArgs) -> Result<(), Failure> {
+    let checked = Box::pin(check_change(args)).await;
+    if checked.is_err() && args.rollback {
+        notice!(
+            "ottla: Helm refuses upgrades while this rollback is pending: end it with a rollback to the \
+             revision that `helm history` shows as deployed. --no-hooks skips this check"
+        );
+    }
+    checked
+}
+
+/// Drains all of the brokers, or none.
+async fn drain_all(client: &mut Client, health: &Health, brokers: &[i32]) -> Result<(), Failure> {
+    for (done, id) in brokers.iter().enumerate() {
+        if let Err(why) = drain::set_drained(client, *id, true, false).await {
+            for id in (brokers[..done].iter()).filter(|id| !health.brokers[*id].is_drained) {
+                drain::set_drained(client, *id, false, false).await?;
+            }
+            return Err(why);
+        }
+    }
+    for id in brokers {
+        drain::await_empty(client, *id).await?;
+    }
+    Ok(())
+}
+
+async fn check_change(args: &CheckArgs) -> Result<(), Failure> {
     let (config, replicas) = (args.planned.load()?, args.planned.replicas);
-    let running = running(&config).await;
     let has_next = match &args.next_host {
-        Some(host) => lookup_host((host.as_str(), 0)).await.is_ok(),
-        None => false,
+        Some(host) => exists(host).await? || args.shrinks,
+        None => args.shrinks,
     };
+    let running = running_soon(&config).await;
     // On a first installation, the certificates may not exist yet.
     let connected = match running.is_empty() {
         true => Err(Failure::Unavailable("no broker is running".into())),
@@ -160,16 +235,11 @@ pub(super) async fn check(args: &CheckArgs) -> Result<(), Failure> {
     }
     let surplus = args.planned.surplus(&health);
     if args.drain {
-        for id in &surplus {
-            drain::set_drained(&mut client, *id, true, false).await?;
-        }
-        for id in &surplus {
-            drain::await_empty(&mut client, *id).await?;
-        }
+        drain_all(&mut client, &health, &surplus).await?;
     } else if let Some(id) = surplus.iter().find(|id| {
         let broker = &health.brokers[*id];
         // An empty broker that is not drained can get replicas at any time.
-        (has_next || broker.is_up) && !(broker.is_drained && broker.replicas == 0)
+        broker.replicas > 0 || ((has_next || broker.is_up) && !broker.is_drained)
     }) {
         return Err(Failure::Rejected(format!(
             "replicas={replicas} would delete broker {id}, which is not drained. To keep it, set \
@@ -182,11 +252,21 @@ pub(super) async fn check(args: &CheckArgs) -> Result<(), Failure> {
 }
 
 pub(super) async fn finish(args: &FinishArgs) -> Result<(), Failure> {
+    if !args.await_stop.is_empty() {
+        while !listening(args.await_stop.clone()).await.is_empty() {
+            sleep(POLL_INTERVAL).await;
+        }
+        return Ok(());
+    }
     let config = args.planned.load()?;
     let attempt = async || {
         let (mut client, health) = connect(&config, &running(&config).await).await?;
         for id in args.planned.surplus(&health) {
-            if args.dry_run {
+            if args.confirm {
+                let why =
+                    format!("broker {id} has not been removed, so its volume is still needed");
+                return Err(Failure::Rejected(why));
+            } else if args.dry_run {
                 print_text(&format!("would remove broker {id}\n"))?;
             } else if health.brokers[&id].is_up {
                 return Err(Failure::Unavailable(format!("broker {id} is running")));
@@ -197,6 +277,9 @@ pub(super) async fn finish(args: &FinishArgs) -> Result<(), Failure> {
         }
         Ok(())
     };
+    if args.confirm {
+        return Box::pin(attempt()).await;
+    }
     // Other pods may be restarting. The caller limits the time.
     while let Err(why) = Box::pin(attempt()).await {
         notice!("ottla: waiting: {why}");
