@@ -152,6 +152,7 @@ def the_deb_is_installed_upgraded_and_removed(made: Made, home: Path, after: Exi
     system.kcat.expect("before the upgrade", "after it")
     check_installed(system, new)
     check_sighup(system, new)
+    check_instance(system)
     check_stopped_service(system, deb)
 
     system.power_off()
@@ -179,6 +180,18 @@ def check_installed(system: System, pid: str) -> None:
     # A machine may allow its containers fewer open files than the unit asks for.
     log = system.shell(f"journalctl --output cat _PID={pid}").splitlines()
     expect("warnings", [line for line in log if ("WARN" in line or "ERROR" in line) and "open files" not in line], [])
+
+
+def check_instance(system: System) -> None:
+    """A second broker on the host, from the template unit."""
+    config = 'broker.data_dir = "/var/lib/ottla-b"\nkafka.listen = "127.0.0.1:9093"\nadmin.listen = "127.0.0.1:9645"\n'
+    (system.root / "etc/ottla/b.toml").write_text(config)
+    system.shell("systemctl start ottla@b")
+    probe = "ottla probe --config /etc/ottla/b.toml"
+    eventually("the instance's probe", lambda: system.attempt(probe).returncode, 0, PATIENCE_SECONDS)
+    system.shell("echo b | ottla produce other --brokers 127.0.0.1:9093; systemctl stop ottla@b")
+    expect("its stop", system.shell("systemctl show ottla@b --value --property Result"), "success")
+    system.shell("rm -r /etc/ottla/b.toml /var/lib/ottla-b/topics")
 
 
 def check_sighup(system: System, pid: str) -> None:

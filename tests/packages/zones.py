@@ -120,7 +120,7 @@ def check_node_ports(made: Made) -> None:
 
 
 def check_jobs(made: Made, plain: list[Manifest], full: list[Manifest]) -> None:
-    check, apply = {"ottla-check": "pre-upgrade,pre-rollback"}, {"ottla-apply": "post-install,post-upgrade"}
+    check, apply = {"ottla-check": "pre-upgrade"}, {"ottla-apply": "post-install,post-upgrade"}
     for manifests, drains, wanted in (
         (plain, False, check),
         (full, True, check | apply | {"ottla-finish": "post-upgrade"}),
@@ -128,7 +128,7 @@ def check_jobs(made: Made, plain: list[Manifest], full: list[Manifest]) -> None:
     ):
         jobs = of_kind(manifests, "Job")
         hooks = {it["metadata"]["name"]: it["metadata"]["annotations"]["helm.sh/hook"] for it in jobs}
-        expect("the Jobs", hooks, wanted)
+        expect("the Jobs", hooks, wanted | {"ottla-rollback": "pre-rollback"})
         pods = [it["spec"]["template"] for it in jobs]
         expect("a Job drains", any("--drain" in it["spec"]["containers"][0]["args"] for it in pods), drains)
         selectors = [it["spec"]["selector"] for it in of_kind(manifests, "Service")]
