@@ -97,9 +97,9 @@ async fn alter(
     request: &AlterUserScramCredentialsRequest,
     what: &str,
 ) -> Result<(), ClientError> {
-    // Use the open connection rather than a new one to the controller: it stays authenticated if
-    // this client changes its own password.
-    let results = client.call_any(request).await?.results;
+    // With ZooKeeper, only the controller accepts it. Ottla gets it on the open connection, which stays
+    // authenticated if this client changes its own password.
+    let results = client.call_controller(request).await?.results;
     results.iter().try_for_each(|result| {
         ClientError::check(what, result.error_code, result.error_message.as_deref())
     })
