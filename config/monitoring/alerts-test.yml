@@ -788,6 +788,22 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", link="old"}', value: 1}
 
+  - name: "OttlaMirrorHoldsRecords: fires once for a link, but not for a hold that ends soon"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_link_held_bytes{job="ottla", instance="a", link="old"}', values: 1+1000x20}
+      - {series: 'ottla_link_held_bytes{job="ottla", instance="b", link="old"}', values: 0x20}
+      - {series: 'ottla_link_held_bytes{job="ottla", instance="a", link="expired"}', values: 5000x10 0x9}
+      - {series: 'ottla_link_held_bytes{job="ottla", instance="a", link="healthy"}', values: 0x20}
+    promql_expr_test:
+      - expr: &firing count by (job, link) (ALERTS{alertname="OttlaMirrorHoldsRecords", alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{job="ottla", link="old"}', value: 1}
+
   - name: "OttlaLinkSyncFailing: fires while a sync keeps failing, but not if it also succeeds, or only waits"
     interval: 1m
     input_series:

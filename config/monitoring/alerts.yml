@@ -450,6 +450,15 @@ groups:
           description: The source deleted records before they were mirrored.
           action: Run `ottla link describe {{ $labels.link }}` to see the topics, and raise their retention at the source or the link's `--rate`. Then use `ottla link resync`, or promote with `--accept-incomplete`.
 
+      - alert: OttlaMirrorHoldsRecords
+        expr: sum by (job, link) (ottla_link_held_bytes) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirrors of link {{ $labels.link }} of {{ $labels.job }} hold {{ $value | humanize1024 }}B that the source has deleted"
+          description: The source deleted records while the link was disconnected. If it was rolled back, the mirrors have the only copy, so they delete nothing and keep growing.
+          action: Run `ottla link describe {{ $labels.link }}` to see the topics. Export them if the source was rolled back. Then run `ottla link release {{ $labels.link }} --all --apply`.
+
       - alert: OttlaLinkSyncFailing
         # The age alone is no failure, because group offsets wait until the mirrors have caught up.
         expr: max by (job, link, kind) (ottla_link_sync_age_seconds > 60 and increase(ottla_link_errors_total[5m]) > 0)
@@ -457,7 +466,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.kind }} task of link {{ $labels.link }} of {{ $labels.job }} keeps failing"
-          description: Changes of the source's topics, configs, group offsets, ACLs or schemas do not reach this cluster, or a promotion cannot finish or be watched.
+          description: Changes of the source's topics, configs, groups, quotas, ACLs or schemas do not reach this cluster, or a promotion cannot finish or be watched.
           action: Run `ottla link describe {{ $labels.link }}` to see the error.
 
       - alert: OttlaSourceWritesAfterPromotion

@@ -2,6 +2,7 @@
 
 mod deletions;
 mod failover;
+mod standby;
 
 use std::fs;
 use std::io::{Write as _, read_to_string};
@@ -528,11 +529,11 @@ fn a_link_closes_its_fetch_connection_to_a_broker_that_leads_none_of_its_partiti
     };
     run(&pair.target, "link create old --topics orders");
     await_output(&pair.target, "consume orders --offset start --exit", "c\n");
-    // The other three are for metadata and syncs.
-    await_connections(4);
+    // One is for fetching, and one watches its leader. The others are for metadata and syncs.
+    await_connections(10);
 
     run(&pair.source, "topic delete orders");
-    await_connections(3);
+    await_connections(8);
 }
 
 #[test]

@@ -6,6 +6,7 @@
 mod bad_source;
 mod checks;
 mod client;
+mod deposed;
 mod failover;
 mod faults;
 mod mirroring;
@@ -95,6 +96,8 @@ seeded! {
     a_canceled_promotion_can_be_repeated: 2, promotion::canceled;
     a_bad_source_never_changes_mirrored_records: 3, bad_source::loses_its_tail;
     a_failover_and_the_way_back_survive_crashes: 3, failover::and_back;
+    a_mirror_leaves_a_deposed_source_leader: 2, deposed::leader;
+    an_unconfirmed_deletion_is_held_until_its_release: 1, deposed::deletion;
 }
 
 macro_rules! planted {
@@ -116,6 +119,8 @@ planted! {
     an_unchecked_divergence_is_caught:
         LinkDivergenceUnchecked, "divergence-unreported", bad_source::loses_its_tail;
     an_omitted_gap_is_caught: LinkGapOmitted, "failover-skip", failover::and_back;
+    one_believed_broker_is_caught: LinkOneBrokerBelieved, "mirror-stuck", deposed::leader;
+    an_omitted_hold_is_caught: LinkHoldOmitted, "mirror-changed", deposed::deletion;
     ignored_unmirrored_records_are_caught:
         LinkUnmirroredIgnored, "unmirrored-unreported", failover::and_back;
 }

@@ -10,19 +10,11 @@ use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_protocol::messages::offset_fetch::OffsetFetchRequestGroup;
-use ottla_protocol::messages::{
-    OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
-};
+use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, OffsetFetchResponse};
 use serde_json::{Value, json};
 
 use crate::group_description::{Assignment, Group, describe_group};
-
-/// The first OffsetFetch version that supports multiple groups (KIP-709).
-const GROUPS_FROM: i16 = 8;
-/// The first OffsetFetch version with `require_stable`, which withholds offsets that a pending
-/// transaction may replace (KIP-447).
-const STABLE_FROM: i16 = 7;
+use crate::offset_fetch;
 
 /// A topic name and partition index.
 pub type Partition = (String, i32);
@@ -97,35 +89,12 @@ pub async fn commits(
     client: &mut Client,
     group: &str,
 ) -> Result<BTreeMap<Partition, (i64, String)>, ClientError> {
-    commits_stable_in(client, group, &|_| true).await
-}
-
-/// Like [`commits`], but offsets that are pending in unwanted topics are no error.
-pub async fn commits_stable_in(
-    client: &mut Client,
-    group: &str,
-    is_wanted: &(dyn Fn(&str) -> bool + Sync),
-) -> Result<BTreeMap<Partition, (i64, String)>, ClientError> {
     let mut coordinator = client.coordinator(group).await?;
     let version = client
         .broker(coordinator)
         .await?
         .version(ApiKey::OffsetFetch)?;
-    let require_stable = client.reads_committed() && version >= STABLE_FROM;
-    let mut request = OffsetFetchRequest {
-        require_stable,
-        ..OffsetFetchRequest::default()
-    };
-    if version >= GROUPS_FROM {
-        let all = OffsetFetchRequestGroup {
-            group_id: group.into(),
-            topics: None,
-            ..Default::default()
-        };
-        request.groups = vec![all];
-    } else {
-        (request.group_id, request.topics) = (group.into(), None);
-    }
+    let request = offset_fetch::requests(version, &[group], client.reads_committed()).remove(0);
     let code_of = |it: &OffsetFetchResponse| {
         Some(
             it.groups
@@ -137,63 +106,12 @@ pub async fn commits_stable_in(
         .call_coordinator(group, &mut coordinator, &request, code_of)
         .await?;
 
-    let refused = |code| ClientError::Refused {
+    let outcome = offset_fetch::outcomes(&[group], &[response], &|_| true).remove(0);
+    outcome.map_err(|code| ClientError::Refused {
         what: format!("OffsetFetch of group {group}"),
         code,
         message: None,
-    };
-    let codes = response
-        .groups
-        .iter()
-        .map(|group| group.error_code)
-        .chain([response.error_code]);
-    let of_one = response
-        .topics
-        .iter()
-        .filter(|topic| is_wanted(&topic.name))
-        .flat_map(|topic| &topic.partitions)
-        .map(|it| it.error_code);
-    let of_several = response
-        .groups
-        .iter()
-        .flat_map(|group| &group.topics)
-        .filter(|topic| is_wanted(&topic.name))
-        .flat_map(|topic| &topic.partitions);
-    let of_partitions = of_one.chain(of_several.map(|it| it.error_code));
-    let unstable = of_partitions.filter(|code| *code == ErrorCode::UNSTABLE_OFFSET_COMMIT);
-    if let Some(code) = codes.chain(unstable).find(|code| code.is_error()) {
-        return Err(refused(code));
-    }
-
-    let mut found = BTreeMap::new();
-    let mut add = |topic: &str, partition: i32, offset: i64, metadata: Option<&str>| {
-        found.insert(
-            (topic.to_owned(), partition),
-            (offset, metadata.unwrap_or_default().to_owned()),
-        );
-    };
-    for topic in &response.topics {
-        for it in &topic.partitions {
-            add(
-                &topic.name,
-                it.partition_index,
-                it.committed_offset,
-                it.metadata.as_deref(),
-            );
-        }
-    }
-    for topic in response.groups.iter().flat_map(|group| &group.topics) {
-        for it in &topic.partitions {
-            add(
-                &topic.name,
-                it.partition_index,
-                it.committed_offset,
-                it.metadata.as_deref(),
-            );
-        }
-    }
-    found.retain(|_, (offset, _)| *offset >= 0);
-    Ok(found)
+    })
 }
 
 /// Returns the group's progress in each partition that has a committed offset or is assigned to a

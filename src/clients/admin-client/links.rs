@@ -4,9 +4,14 @@ mod request;
 mod settings;
 mod status;
 pub mod topics;
+pub mod translate;
+pub mod view;
 
 pub use request::{
     Action, FailoverOptions, LinkRequest, Outcome, PromoteOptions, change, describe,
 };
 pub use settings::{Patterns, Settings};
-pub use status::{LinkStatus, MirrorState, MirrorStatus, Progress, SyncStatus, counted_offsets};
+pub use status::{
+    LinkStatus, MirrorState, MirrorStatus, Progress, SyncStatus, UnmirroredState, UnmirroredTopic,
+    counted_offsets,
+};

@@ -1,5 +1,6 @@
 //! A client for a whole cluster, with one connection per broker.
 
+mod broadcast;
 mod failover;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use ottla_protocol::messages::metadata::{
 use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use ottla_protocol::wire::Request;
 
+pub use self::broadcast::Pipelining;
 use crate::connection::{Connection, Endpoint, LocalRoute, Route};
 use crate::credentials::Credentials;
 use crate::error::ClientError;
@@ -31,6 +33,8 @@ pub struct Client {
     first: Connection,
     /// The broker addresses from the latest Metadata response.
     brokers: BTreeMap<i32, String>,
+    /// The last addresses of the brokers that [`Client::learn_brokers`] has dropped.
+    former_brokers: BTreeMap<i32, String>,
     controller: i32,
     connections: BTreeMap<i32, Connection>,
     version_limits: &'static [(ApiKey, i16)],
@@ -104,6 +108,7 @@ impl Client {
     ) -> Result<Self, ClientError> {
         let mut client = Self {
             bootstrap: bootstrap.to_vec(),
+            former_brokers: BTreeMap::new(),
             timeout,
             first: open_any(bootstrap, &route, &credentials, timeout).await?,
             credentials,

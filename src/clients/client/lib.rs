@@ -36,7 +36,7 @@ mod transport;
 
 pub use acknowledgements::AcknowledgeResult;
 pub use batches::{Batches, BatchesError};
-pub use cluster::{Client, address};
+pub use cluster::{Client, Pipelining, address};
 pub use configs::{SOURCE_TOPIC, TOPIC_RESOURCE};
 pub use connection::{
     CLIENT_ID, Connection, Endpoint, LocalRoute, ReadFrameError, Versions, newest, read_frame,

@@ -216,6 +216,10 @@ pub enum Flaw {
     LinkDivergenceUnchecked,
     /// A failover continues at the mirror's end offset.
     LinkGapOmitted,
+    /// A link takes the first answer about the source's leaders, and never asks another broker.
+    LinkOneBrokerBelieved,
+    /// A mirror follows a deletion that it could not confirm.
+    LinkHoldOmitted,
     /// A reversed topic becomes a mirror although it has unmirrored records.
     LinkUnmirroredIgnored,
     /// Requests with entries are answered locally too, so that they commit without a follower.

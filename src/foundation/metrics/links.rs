@@ -21,6 +21,8 @@ pub struct LinkStats {
     pub fetched_bytes: i64,
     /// The offsets that the source deleted before they were mirrored.
     pub missed_offsets: i64,
+    /// The size of the records that mirrors keep although the source has deleted them.
+    pub held_bytes: i64,
     /// The offsets that were written at the source after a promotion.
     pub late_offsets: i64,
     /// The number of partitions in each state.
@@ -53,7 +55,7 @@ enum Series {
     Labeled(&'static str, fn(&LinkStats) -> &BTreeMap<&'static str, i64>),
 }
 
-const FAMILIES: [(&str, &str, MetricType, Series); 8] = [
+const FAMILIES: [(&str, &str, MetricType, Series); 9] = [
     (
         "link_lag_offsets",
         "Offsets of the source that the mirrors lack.",
@@ -77,6 +79,12 @@ const FAMILIES: [(&str, &str, MetricType, Series); 8] = [
         "Offsets that the source deleted before they were mirrored.",
         Gauge,
         Series::Single(|it| it.missed_offsets),
+    ),
+    (
+        "link_held_bytes",
+        "Bytes that mirrors keep because they could not confirm the source's deletion.",
+        Gauge,
+        Series::Single(|it| it.held_bytes),
     ),
     (
         "link_source_writes_after_promotion",

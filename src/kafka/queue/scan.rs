@@ -28,8 +28,6 @@ use crate::span::BatchRef;
 const SCAN_BYTES: usize = 256 << 10;
 /// The number of records that one scan parses at most.
 const PARSED_RECORDS_MAX: usize = 10_000;
-/// A gap of this size in a mirrored partition comes from a failover, and never had records.
-const FAILOVER_GAP_MIN: i64 = 1 << 20;
 
 /// One scan for one group.
 pub(crate) struct Scan<'a> {
@@ -130,8 +128,8 @@ impl<'a> Scan<'a> {
     }
 
     fn push_gap(&mut self, replica: &Replica, end: i64) {
-        let is_failover =
-            end - self.next >= FAILOVER_GAP_MIN && replica.machine().lock().mirror().is_some();
+        let is_failover = self.next < end
+            && (replica.machine().lock().mirror()).is_some_and(|it| it.has_skipped(self.next..end));
         self.push(
             end,
             Err(if is_failover {

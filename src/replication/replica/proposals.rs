@@ -11,7 +11,7 @@ use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{RaftIndex, Term};
 use ottla_base::sync::{Mutex, order};
 use ottla_protocol::batch::BatchHeader;
-use ottla_state::mirror::MirrorState;
+use ottla_state::mirror::{MirrorCommand, MirrorState};
 use ottla_state::partition::PartitionState;
 use ottla_state::transaction_state::Admission;
 
@@ -171,7 +171,9 @@ impl ProposalTracker {
             MirrorWrite::Failover(it, _) => (it.base_offset, state.is_failing_over(guard.attempt)),
         };
         drop(machine);
-        let is_valid = offset == leader.next_offset().0
+        // A release names its hold instead of an offset, so that it does not race the fetcher.
+        let is_release = matches!(write, MirrorWrite::Command(_, MirrorCommand::Release(_)));
+        let is_valid = (offset == leader.next_offset().0 || is_release)
             && (is_admitted || self.flaws.has(Flaw::LinkSealIgnored));
         match write {
             _ if !is_valid => Err(MissingPrecondition::Leadership),

@@ -1,4 +1,5 @@
-//! Recognizes the partitions that were added to a mirror, which the metadata does not record.
+//! Recognizes the partitions that were added to a mirror, which the metadata does not record below
+//! cluster version 17.
 
 use std::collections::BTreeMap;
 

@@ -10,7 +10,6 @@ use ottla_base::ids::{PartitionId, PartitionIndex, ProducerId, TopicId};
 use ottla_base::sync::Mutex;
 use ottla_client::{Client, RemoteCluster};
 use ottla_net::Network;
-use ottla_protocol::error_code::ErrorCode;
 use ottla_server::Context;
 use ottla_state::links::{Link, LinkChange, Mirror, MirrorPhase};
 use ottla_state::metadata::names::is_internal;
@@ -55,6 +54,18 @@ impl MirroredTopic {
         })
     }
 
+    /// Returns a topic, with an empty mirror if no link has created it.
+    pub(crate) fn read_any(metadata: &ClusterMetadata, name: &str) -> Option<Self> {
+        let topic = metadata.topic(name)?;
+        let mirror = metadata.links().mirror(topic.id);
+        Some(Self {
+            id: topic.id,
+            name: name.to_owned(),
+            partitions: topic.partitions.len(),
+            mirror: mirror.cloned().unwrap_or_default(),
+        })
+    }
+
     pub(crate) fn check_unchanged(&self, metadata: &ClusterMetadata) -> Result<()> {
         let is_unchanged = Self::read(metadata, self.id).as_ref() == Some(self);
         is_unchanged.then_some(()).ok_or_else(|| {
@@ -83,12 +94,7 @@ impl MirroredTopic {
 }
 
 pub(crate) fn find_link<'a>(metadata: &'a ClusterMetadata, name: &str) -> Result<&'a Link> {
-    let missing = || {
-        Error::new(
-            ErrorCode::RESOURCE_NOT_FOUND,
-            format!("link {name} does not exist"),
-        )
-    };
+    let missing = || Error::not_found(format!("link {name} does not exist"));
     metadata.links().get(name).ok_or_else(missing)
 }
 
@@ -133,6 +139,11 @@ impl Environment {
         self.context.controller.read(read)
     }
 
+    /// Returns whether the cluster version allows source records, holds and the newer settings.
+    pub(crate) fn has_source_records(&self) -> bool {
+        self.read(ClusterMetadata::has_source_records)
+    }
+
     /// Every cluster starts at id 0, so the source has issued the same low ids as any other.
     pub(crate) fn may_share_producer_ids(&self, link: &str) -> bool {
         let others = self.read(|it| it.producer_ids_beside(link));
@@ -165,6 +176,17 @@ impl Environment {
         Ok(Box::pin(self.context.controller.change(|it| Ok((decide(it)?, ())))).await?)
     }
 
+    /// Like [`Self::commit`], but does not involve the controller if this broker sees nothing to change.
+    pub(crate) async fn commit_if_needed(
+        &self,
+        decide: &(dyn Fn(&ClusterMetadata) -> Result<Vec<Record>> + Sync),
+    ) -> Result<()> {
+        match self.read(decide)?.is_empty() {
+            true => Ok(()),
+            false => self.commit(decide).await,
+        }
+    }
+
     pub(crate) async fn change_link(
         &self,
         name: &str,
@@ -176,6 +198,11 @@ impl Environment {
             Ok(vec![Record::Link(LinkChange::Set(link.into()))])
         })
         .await
+    }
+
+    /// Returns a link's mirrors in one phase.
+    pub(crate) fn mirrors_in(&self, link: &str, phase: MirrorPhase) -> Vec<MirroredTopic> {
+        self.mirrors(link, |it| it.mirror.phase() == phase)
     }
 
     /// Changes mirrors in one entry, unless one of them has changed since it was read.

@@ -13,37 +13,58 @@ const NAMED_MAX: usize = 10;
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// The cause and the remedy, with the code for the admin API.
+/// What the caller can do about an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// It may pass.
+    Unavailable,
+    /// It needs the operator.
+    Refused,
+    Invalid,
+    NotFound,
+}
+
+/// The cause and the remedy.
 #[derive(Clone, Debug)]
 pub(crate) struct Error {
-    pub(crate) code: ErrorCode,
+    kind: Kind,
     pub(crate) message: String,
 }
 
 impl Error {
-    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self {
-            code,
-            message: message.into(),
-        }
+    fn new(kind: Kind, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { kind, message }
     }
 
-    /// A failure that needs the operator.
     pub(crate) fn refused(message: impl Into<String>) -> Self {
-        Self::new(ErrorCode::POLICY_VIOLATION, message)
+        Self::new(Kind::Refused, message)
     }
 
-    /// A failure that may pass.
     pub(crate) fn unavailable(message: impl Into<String>) -> Self {
-        Self::new(ErrorCode::REQUEST_TIMED_OUT, message)
+        Self::new(Kind::Unavailable, message)
     }
 
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
-        Self::new(ErrorCode::INVALID_REQUEST, message)
+        Self::new(Kind::Invalid, message)
+    }
+
+    pub(crate) fn not_found(message: impl Into<String>) -> Self {
+        Self::new(Kind::NotFound, message)
     }
 
     pub(crate) fn is_transient(&self) -> bool {
-        self.code == ErrorCode::REQUEST_TIMED_OUT
+        self.kind == Kind::Unavailable
+    }
+
+    /// Returns the code for the admin API.
+    pub(crate) const fn code(&self) -> ErrorCode {
+        match self.kind {
+            Kind::Unavailable => ErrorCode::REQUEST_TIMED_OUT,
+            Kind::Refused => ErrorCode::POLICY_VIOLATION,
+            Kind::Invalid => ErrorCode::INVALID_REQUEST,
+            Kind::NotFound => ErrorCode::RESOURCE_NOT_FOUND,
+        }
     }
 }
 
@@ -103,4 +124,15 @@ pub(crate) fn refuse_any(problems: Vec<String>) -> Result<()> {
         true => Ok(()),
         false => Err(Error::refused(abridged(problems).join("; "))),
     }
+}
+
+/// Fails with the errors of single items, if there are any. The sum may pass only if all of them may.
+pub(crate) fn fail_with_any(mut errors: Vec<Error>) -> Result<()> {
+    errors.sort_by_key(Error::is_transient);
+    let Some(kind) = errors.first().map(|it| it.kind) else {
+        return Ok(());
+    };
+    let mut messages = Vec::from_iter(errors.into_iter().map(|it| it.message));
+    messages.dedup();
+    Err(Error::new(kind, abridged(messages).join("; ")))
 }

@@ -34,6 +34,28 @@ pub(crate) struct GroupOffsets {
     pub(crate) offsets: Vec<GroupOffset>,
 }
 
+/// A group at the source.
+pub(crate) struct SourceGroup {
+    pub(crate) offsets: GroupOffsets,
+    /// `None` if the source does not list the states of groups.
+    pub(crate) has_members: Option<bool>,
+}
+
+impl SourceGroup {
+    pub(crate) fn at_least(group: String, is_share_group: bool, offsets: Vec<GroupOffset>) -> Self {
+        Self {
+            offsets: GroupOffsets {
+                group,
+                is_share_group,
+                is_minimum: true,
+                committed_before: None,
+                offsets,
+            },
+            has_members: None,
+        }
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct GroupOffset {
     pub(crate) topic: String,

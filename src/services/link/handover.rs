@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
 use crate::environment::Environment;
+use crate::fetch::holds;
 use crate::tracker::incompleteness;
 
 /// The source's epoch may still rise before its last client has moved.
@@ -36,6 +37,8 @@ pub(crate) enum Step {
     Plan(failover::Limits),
     FailOver(failover::Limits),
     Demote(demotion::Separation),
+    /// Ends the hold, if there is one. Requires cluster version 17.
+    Release,
 }
 
 #[derive(Clone, Copy, Deserialize, Serialize)]
@@ -56,7 +59,7 @@ impl PartitionStep {
 }
 
 /// A partition after a step.
-#[derive(Deserialize, Serialize)]
+#[derive(Default, Deserialize, Serialize)]
 pub(crate) struct PartitionFacts {
     pub(crate) start: i64,
     pub(crate) end: i64,
@@ -133,6 +136,11 @@ async fn run_step(
         }
         Step::FailOver(limits) => leader.fail_over(limits).await?,
         Step::Demote(separation) => leader.demote(separation).await?,
+        Step::Release => {
+            if let Some(hold) = stored.hold {
+                holds::release(environment, &replica, hold).await?;
+            }
+        }
     }
     facts(environment, link, &replica)
 }
@@ -198,10 +206,7 @@ impl Leader<'_> {
         let runtime = self.environment.runtime(self.link);
         let seen = runtime
             .tracker
-            .update(self.replica.id(), |it| {
-                it.settle();
-                it.clone()
-            })
+            .update(self.replica.id(), |it| it.settled())
             .unwrap_or_default();
         let lacks_records = (limits.is_reversed && seen.starts_before(marks.log_start))
             || seen

@@ -19,6 +19,7 @@ mod runtime;
 mod service;
 mod source;
 mod source_links;
+mod source_records;
 mod status;
 mod sync;
 mod tracker;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use ottla_base::ids::{BrokerId, RaftIndex};
 use ottla_net::BoxFuture;
 use ottla_state::links::Link;
@@ -125,7 +125,8 @@ async fn respond(environment: &Environment, json: &[u8]) -> Result<Value> {
         PeerRequest::Steps(steps) => json!(handover::run(environment, &link, steps).await),
         PeerRequest::Offsets { groups, dry_run } => {
             let commit = |it| groups::commit(environment, it, dry_run);
-            json!(try_join_all(groups.into_iter().map(commit)).await?)
+            let outcomes = join_all(groups.into_iter().map(commit)).await;
+            json!(outcomes.into_iter().collect::<Result<Vec<_>>>()?)
         }
     })
 }

@@ -3,23 +3,22 @@
 pub(crate) mod checks;
 pub(crate) mod finish;
 pub(crate) mod steps;
+pub(crate) mod watch;
 
-use ottla_admin_client::links::MirrorState;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::ProducerId;
 use ottla_client::Client;
 use ottla_state::links::{Link, Mirror, MirrorPhase, SchemaSync};
 
+use self::checks::Stage;
 use crate::environment::{Environment, MirroredTopic};
 use crate::error::{Error, Result, refuse_any};
-use crate::source::{SourceTopics, log_ends};
-use crate::source_links::SourceLinks;
-use crate::sync::{acls, configs, offsets, schemas};
+use crate::sync::{acls, configs, group_configs, offsets, quotas, schemas};
 
 /// Returns a mirror whose promotion is not decided to mirroring, and voids its seals.
 pub(crate) fn cancel(mirror: &mut Mirror, why: &str) {
     mirror.set_phase(MirrorPhase::Mirroring);
-    mirror.attempt += 1;
+    (mirror.attempt, mirror.promoted_time) = (mirror.attempt + 1, 0);
     mirror.cancellation = why.chars().take(300).collect();
 }
 
@@ -48,12 +47,18 @@ async fn try_decide(
     client: &mut Client,
     topics: &[MirroredTopic],
 ) -> Result<Vec<String>> {
-    let sealed = checks::run(environment, link, client, topics, true)
+    let sealed = checks::run(environment, link, client, topics, Stage::Seal)
         .await?
         .passed()?;
     configs::sync(environment, link, client, topics).await?;
     if link.syncs_acls {
         acls::sync(environment, link, client).await?;
+    }
+    if link.syncs_group_configs {
+        Box::pin(group_configs::sync(environment, link, client)).await?;
+    }
+    if link.syncs_quotas {
+        Box::pin(quotas::sync(environment, link, client)).await?;
     }
     if link.schemas() == SchemaSync::On {
         Box::pin(schemas::sync(environment, link)).await?;
@@ -79,9 +84,11 @@ async fn try_decide(
     })?;
 
     // The syncs may take long, so the decision rests on a second check.
-    let checked = checks::run(environment, link, client, topics, true)
+    let checked = checks::run(environment, link, client, topics, Stage::Decide)
         .await?
         .passed()?;
+    let runtime = environment.runtime(&link.name);
+    let _alone = runtime.offset_commits.lock().await;
     let skipped = offsets::commit(environment, link, &checked.groups, false).await?;
     refuse_any(skipped.blockers(topics))?;
     let now = environment.now();
@@ -97,81 +104,4 @@ async fn try_decide(
         })
         .await?;
     Ok(skipped.warnings())
-}
-
-/// Records what was written at the source after a promotion.
-pub(crate) async fn watch(
-    environment: &Environment,
-    client: &mut Client,
-    topics: &[MirroredTopic],
-) -> Result<Vec<String>> {
-    let source = SourceTopics::of(client, topics).await?;
-    let (mut warnings, mut grown) = (Vec::new(), topics.to_vec());
-    for topic in &mut grown {
-        // A forgotten producer creates a deleted topic again, and all of its records are late.
-        if source.origin_of(topic).is_err()
-            && let Some(new) = source
-                .0
-                .get(&topic.name)
-                .filter(|it| !it.error_code.is_error())
-        {
-            topic.mirror.source_topic = new.topic_id.0.into();
-            topic.mirror.ends.clear();
-        }
-        topic.partitions = source.origin_of(topic).map_or(1, |it| it.partitions.len());
-    }
-    let ends = log_ends(client, &source, &grown, &Default::default()).await;
-    // Read afterward, so that mirrored records are never taken for late ones.
-    let links = SourceLinks::read(client).await?;
-    for (topic, grown) in topics.iter().zip(&grown) {
-        if links
-            .copy_of(environment, &topic.name)
-            .is_some_and(|(_, copy)| {
-                copy.source_topic_id == topic.id.to_string()
-                    && (copy.progress.state != MirrorState::Promoted
-                        || copy.promoted_epoch > topic.mirror.promoted_term)
-            })
-        {
-            let reversed =
-                |_, it: &mut Mirror| (it.is_source_reversed, it.late_offsets) = (true, 0);
-            environment
-                .change_mirrors(std::slice::from_ref(topic), reversed)
-                .await?;
-            continue;
-        }
-        let promoted = grown
-            .mirror
-            .ends
-            .iter()
-            .copied()
-            .chain(std::iter::repeat(0));
-        let late = grown
-            .partition_ids()
-            .zip(promoted)
-            .filter_map(|(id, at)| Some(ends[&id].as_ref().ok()?.saturating_sub(at).max(0)))
-            .fold(0, i64::saturating_add);
-        if let Some(fault) = grown
-            .partition_ids()
-            .find_map(|id| ends[&id].as_ref().err())
-        {
-            warnings.push(format!(
-                "the source of promoted topic {} cannot be watched ({})",
-                topic.name,
-                fault.state.name()
-            ));
-        }
-        if late > topic.mirror.late_offsets {
-            environment
-                .change_mirrors(std::slice::from_ref(topic), |_, it| it.late_offsets = late)
-                .await?;
-            if topic.mirror.late_offsets == 0 {
-                tracing::warn!(
-                    link = topic.mirror.link,
-                    topic = topic.name,
-                    "a producer has written to the source of a promoted topic"
-                );
-            }
-        }
-    }
-    Ok(warnings)
 }

@@ -49,7 +49,9 @@ pub(crate) fn of(environment: &Environment, link: &str) -> BrokerReport {
             .into_iter()
             .map(|(task, it)| (task.to_owned(), it)),
     );
-    unmirrored::add_last_seen(environment, link, &mut report.syncs);
+    if !environment.has_source_records() {
+        unmirrored::add_last_seen(environment, link, &mut report.syncs);
+    }
     report
 }
 
@@ -72,11 +74,17 @@ pub(crate) fn stats(environment: &Environment, link: &str) -> LinkStats {
         lag_seconds: total.lag_ms / 1000,
         fetched_bytes: runtime.tracker.fetched_bytes.load(Ordering::Relaxed),
         missed_offsets: total.missed_offsets,
-        late_offsets: environment.read(|it| {
-            it.links()
+        held_bytes: total.held_bytes,
+        late_offsets: environment.read(|metadata| {
+            let promoted = metadata
+                .links()
                 .mirrors_of(link)
-                .map(|it| it.1.late_offsets)
-                .fold(0, i64::saturating_add)
+                .map(|(_, it)| it.late_offsets);
+            let sources = metadata.links().source(link).into_iter();
+            let retired = sources
+                .flat_map(|it| it.topics.values())
+                .map(|it| it.late_offsets);
+            promoted.chain(retired).fold(0, i64::saturating_add)
         }),
         partitions: states,
         errors,

@@ -2,10 +2,13 @@
 
 mod configure;
 mod decision;
+mod demotions;
 mod failover;
 mod promote;
+mod release;
 mod resync;
 mod reverse;
+mod rollback;
 
 use configure::{alter, create, delete, set_paused};
 use decision::Decision;
@@ -35,9 +38,16 @@ pub(crate) async fn handle(
     if !environment.context.controller.catch_up_soon().await {
         return Err(Error::unavailable("the controller is not available"));
     }
+    let (needed, feature) = match &action {
+        Action::Create(it) | Action::Alter(it) if it.need_source_records() => {
+            (ClusterVersion::SOURCE_RECORDS, "This setting of a link")
+        }
+        Action::Release(_) => (ClusterVersion::SOURCE_RECORDS, "A release of held records"),
+        _ => (ClusterVersion::LINKS, "A cluster link"),
+    };
     environment
         .read(ClusterMetadata::cluster_version)
-        .require(ClusterVersion::LINKS, "A cluster link")
+        .require(needed, feature)
         .map_err(Error::refused)?;
 
     let link = environment.read(|it| find_link(it, &name).cloned());
@@ -49,12 +59,13 @@ pub(crate) async fn handle(
         Action::Promote(options) => promote::decide(environment, link?, options).await?,
         Action::Failover(options) => failover::decide(environment, link?, options).await?,
         Action::Reverse(topics) => {
-            Box::pin(reverse::reverse(environment, name, link.ok(), topics)).await?
+            Box::pin(reverse::decide(environment, name, link.ok(), topics)).await?
         }
-        Action::Rollback(topics) => {
-            Box::pin(reverse::roll_back(environment, link?, topics)).await?
-        }
+        Action::Rollback(topics) => Box::pin(rollback::decide(environment, link?, topics)).await?,
         Action::Resync(topics) => resync::decide(environment, link?, topics).await?,
+        Action::Release(topics) => {
+            return release::run(environment, &link?, &topics, dry_run).await;
+        }
         Action::Delete => (Outcome::default(), Box::new(move |it| delete(it, &name))),
     };
     match dry_run || !outcome.blockers.is_empty() {

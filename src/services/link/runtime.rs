@@ -17,15 +17,23 @@ pub(crate) struct LinkRuntime {
     pub(crate) tracker: Tracker,
     /// The partitions that the fetcher must look at again.
     pub(crate) changed: Mutex<BTreeSet<PartitionId>>,
+    /// Those that it fetches from a leader whose epoch has ended, each with that epoch.
+    pub(crate) deposed: Mutex<BTreeMap<PartitionId, i32>>,
     pub(crate) wake_fetcher: Notify,
     pub(crate) wake_driver: Notify,
     pub(crate) wake_finisher: Notify,
     /// The source's brokers, in case the bootstrap brokers are down.
     pub(crate) brokers: Mutex<Vec<String>>,
-    /// When the source's topics were last listed, and the selected ones that had no mirror.
+    /// Below cluster version 17: when the source's topics were last listed, and the selected ones that had no mirror.
     pub(crate) unmirrored: Mutex<Option<(Instant, Vec<String>)>>,
     /// Held during an import of schemas.
     pub(crate) schema_import: tokio::sync::Mutex<()>,
+    /// Held during a sync of ACLs, so that an older listing never follows a newer one.
+    pub(crate) acl_sync: tokio::sync::Mutex<()>,
+    /// The same for group configs and quotas.
+    pub(crate) settings_sync: tokio::sync::Mutex<()>,
+    /// Held while offsets are committed, so that no earlier ones follow those of a promotion.
+    pub(crate) offset_commits: tokio::sync::Mutex<()>,
     pub(crate) errors: Mutex<BTreeMap<&'static str, i64>>,
     syncs: Mutex<BTreeMap<&'static str, (Instant, SyncStatus)>>,
 }

@@ -133,7 +133,7 @@ async fn reconcile(
                     .or_default(),
             );
             let tasks: [BoxFuture<'static, ()>; 3] = [
-                Box::pin(fetch::watch_tombstones(
+                Box::pin(fetch::watch(
                     Arc::clone(environment),
                     Arc::clone(&runtime),
                     link.clone(),
@@ -172,7 +172,7 @@ impl LinkApi for Environment {
                 .map_err(|it| (ErrorCode::INVALID_REQUEST, format!("invalid request: {it}")))?;
             let outcome = Box::pin(requests::handle(self, request))
                 .await
-                .map_err(|it| (it.code, it.message.chars().take(4_000).collect()))?;
+                .map_err(|it| (it.code(), it.message.chars().take(4_000).collect()))?;
             Ok(serde_json::to_vec(&outcome).expect("it has no maps"))
         })
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_admin_client::links::{self, LinkStatus, MirrorState, MirrorStatus};
+use ottla_admin_client::links::{self, LinkStatus, MirrorState, MirrorStatus, Settings};
 use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
 use ottla_protocol::api::ApiKey;
@@ -44,6 +44,24 @@ impl SourceLinks {
         self.0
             .iter()
             .filter(|it| it.source_cluster == environment.context.cluster_id)
+    }
+
+    /// Returns why the settings of `flag` are not synced. With a copy in each direction, a removed one
+    /// would come back.
+    pub(crate) fn conflict(
+        &self,
+        environment: &Environment,
+        flag: &str,
+        is_on: fn(&Settings) -> Option<bool>,
+    ) -> Option<String> {
+        let follows = |it: &MirrorStatus| it.progress.state != MirrorState::Promoted;
+        let mut all = self.back_to(environment);
+        let back =
+            all.find(|it| is_on(&it.settings) == Some(true) && it.mirrors.iter().any(follows))?;
+        Some(format!(
+            "{flag} has no effect, because the source's link {} has mirrors and uses it too; set it to false on the link of the cluster that is in use",
+            back.name
+        ))
     }
 
     /// Returns the source's mirror of a topic of this name in this cluster, and its link.

@@ -5,23 +5,15 @@ use ottla_admin_client::links::{
     LinkStatus, MirrorState, MirrorStatus, Progress, Settings, SyncStatus, counted_offsets,
 };
 use ottla_base::ids::TopicId;
-use ottla_state::links::{Link, SchemaSync};
+use ottla_state::links::{Link, MirrorPhase, SchemaSync};
 
 use crate::environment::{Environment, MirroredTopic};
 use crate::peers::{self, PeerRequest};
 use crate::report::{BrokerReport, show_phase};
 use crate::sync::configs::OVERCOMPACTED;
-use crate::unmirrored;
+use crate::{source_records, unmirrored};
 
 pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
-    with_unmirrored(environment, link).await.0
-}
-
-/// Also returns all selected topics that had no mirror when the source was last listed.
-pub(crate) async fn with_unmirrored(
-    environment: &Environment,
-    link: &Link,
-) -> (LinkStatus, Vec<String>) {
     let (topics, controller) = (
         environment.mirrors(&link.name, |_| true),
         environment.context.controller.leader(),
@@ -52,11 +44,10 @@ pub(crate) async fn with_unmirrored(
         let progress = total.topics.remove(&it.id.to_string()).unwrap_or_default();
         of_mirror(link, it, progress)
     });
-    let mut syncs = syncs.unwrap_or_else(|| [("controller".to_owned(), unknown)].into());
-    let without_mirror = unmirrored::take_last_seen(&mut syncs);
+    let syncs = syncs.unwrap_or_else(|| [("controller".to_owned(), unknown)].into());
     // A working topics task knows which local topics the source has too.
     let is_syncing = !link.is_paused && syncs.get("topics").is_some_and(|it| it.problem.is_none());
-    let status = LinkStatus {
+    let mut status = LinkStatus {
         name: link.name.clone(),
         source_cluster: link.source_cluster.clone(),
         is_paused: link.is_paused,
@@ -69,6 +60,10 @@ pub(crate) async fn with_unmirrored(
             sync_offsets: Some(link.syncs_offsets),
             sync_acls: Some(link.syncs_acls),
             sync_schemas: Some(link.schemas() != SchemaSync::Off),
+            sync_group_configs: Some(link.syncs_group_configs),
+            sync_quotas: Some(link.syncs_quotas),
+            expire_offsets: Some(link.expires_offsets),
+            offset_wait_seconds: Some(link.offset_wait_seconds),
         },
         mirrors: mirrors.collect(),
         retired: link.retired.clone(),
@@ -76,12 +71,45 @@ pub(crate) async fn with_unmirrored(
         may_share_producer_ids: environment.may_share_producer_ids(&link.name),
         first_producer_id: environment.read(|it| it.links().first_producer_id().0),
         syncs,
+        unmirrored: Vec::new(),
+        listed_time_ms: None,
         local_topics_warning: match is_syncing {
             true => None,
             false => unmirrored::local_warning(environment, link, |_| true),
         },
     };
-    (status, without_mirror)
+    match environment.has_source_records() {
+        true => environment.read(|it| source_records::describe(it, &mut status)),
+        false => unmirrored::take_last_seen(&mut status, environment.now()),
+    }
+    add_standing_warnings(&mut status, environment.now());
+    status
+}
+
+/// Puts them where every client shows them. A task that does not run must not look as if it just had.
+fn add_standing_warnings(status: &mut LinkStatus, now: i64) {
+    let warnings = status.standing_warnings();
+    match (status.syncs.get_mut("topics"), status.listed_time_ms) {
+        _ if warnings.is_empty() => {}
+        (Some(task), _) => task.warnings.extend(warnings),
+        (None, Some(at)) => {
+            let (age_ms, problem) = ((now - at).max(0), None);
+            let task = SyncStatus {
+                age_ms,
+                problem,
+                warnings,
+            };
+            status.syncs.insert("topics".to_owned(), task);
+        }
+        (None, None) => {
+            let all = Vec::from_iter(
+                warnings
+                    .into_iter()
+                    .chain(status.local_topics_warning.take()),
+            );
+            status.local_topics_warning = Some(all.join("; "));
+        }
+    }
 }
 
 pub(crate) fn of_mirror(
@@ -123,12 +151,17 @@ pub(crate) fn of_mirror(
             counted_offsets(mirror.late_offsets)
         ));
     }
+    let is_decided = matches!(
+        mirror.phase(),
+        MirrorPhase::Promoting | MirrorPhase::Promoted
+    );
     let failover = mirror.failover.unwrap_or_default().partitions;
     let reversal = mirror.reversal.unwrap_or_default();
     MirrorStatus {
         topic: name,
         source_topic_id: TopicId(mirror.source_topic.try_into().unwrap_or_default()).to_string(),
-        promoted_time_ms: mirror.promoted_time,
+        promoted_time_ms: if is_decided { mirror.promoted_time } else { 0 },
+        is_left_out: false,
         promoted_epoch: mirror.promoted_term,
         is_incomplete: mirror.allows_incomplete
             || mirror.is_overcompacted

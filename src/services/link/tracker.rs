@@ -1,6 +1,7 @@
 //! The progress of the mirrors that this broker leads. An idle mirror needs no update.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -61,6 +62,8 @@ impl From<Error> for Fault {
 /// What the fetcher knows about a partition. Times are milliseconds since the Unix epoch.
 #[derive(Clone, Default)]
 pub(crate) struct Tracked {
+    /// The source's leader epoch in which it is being fetched.
+    pub(crate) source_epoch: Option<i32>,
     pub(crate) source_start: Option<i64>,
     pub(crate) source_end: Option<i64>,
     pub(crate) caught_up_at: Option<i64>,
@@ -87,6 +90,13 @@ impl Tracked {
         let confirmed = self.idle_in.take().map(|it| it.load(Ordering::SeqCst));
         self.caught_up_at = self.caught_up_at.max(confirmed);
         self.caught_up_at
+    }
+
+    /// Returns a settled copy. This one keeps following its session.
+    pub(crate) fn settled(&self) -> Self {
+        let mut copy = self.clone();
+        copy.settle();
+        copy
     }
 
     pub(crate) fn observe_tombstones_ms(&mut self, ms: Option<i64>, now: i64) {
@@ -148,10 +158,11 @@ impl Tracked {
                     Some("the source does not respond, or throttles the link".to_owned()),
                 )
             }
-            _ if stored.is_stale => (MirrorState::Stale, incompleteness(&stored)),
+            _ if stored.is_stale => (MirrorState::Stale, missing_records(&stored)),
             _ if self.source_end.is_none() => (MirrorState::Starting, None),
-            _ => (MirrorState::Mirroring, incompleteness(&stored)),
+            _ => (MirrorState::Mirroring, missing_records(&stored)),
         };
+        let held_until = stored.hold.map(|it| Offset(it.log_start));
         let rate =
             |(at, lag): (i64, i64)| (lag - lag_offsets).saturating_mul(1000) / (now - at).max(1);
         Progress {
@@ -163,12 +174,39 @@ impl Tracked {
             lag_ms: (now - caught_up_at).max(0),
             catch_up_rate: self.baseline.map_or(0, rate),
             missed_offsets: stored.missed_offsets,
+            held_offsets: held_until.map_or(0, |it| (it.0 - marks.log_start.0).max(0)),
+            held_bytes: held_until.map_or(0, |it| bytes_below(replica, it)),
         }
     }
 }
 
-/// Describes what the source removed before it was mirrored.
+/// Estimates the size of the records below `end`, on this disk or else in the object store.
+fn bytes_below(replica: &Replica, end: Offset) -> i64 {
+    let part = |offsets: Range<i64>, bytes: u64, end: i64| {
+        let count = i128::from(offsets.end - offsets.start).max(1);
+        let held = i128::from(end - offsets.start).clamp(0, count);
+        (i128::from(bytes) * held + count - 1) / count
+    };
+    let segments = replica.log().readable_segments();
+    let local =
+        (segments.iter()).map(|it| part(it.base_offset.0..it.next_offset.0, it.size_bytes, end.0));
+    let tiered_end = segments.first().map_or(end, |it| it.base_offset.min(end));
+    let rows = replica
+        .tiered_view()
+        .into_iter()
+        .flat_map(|it| it.1.manifest.rows);
+    let tiered = rows.map(|it| part(it.first..it.end, it.bytes, tiered_end.0));
+    (local.chain(tiered).sum::<i128>().try_into()).unwrap_or(i64::MAX)
+}
+
+/// Describes why a mirror may differ from its source.
 pub(crate) fn incompleteness(stored: &ottla_state::mirror::MirrorState) -> Option<String> {
+    let held = "it holds records that the source deleted while the link was disconnected; unless the source was rolled back, use `ottla link release`, or else promote with --accept-incomplete";
+    missing_records(stored).or_else(|| stored.hold.map(|_| held.to_owned()))
+}
+
+/// Describes what the source removed before it was mirrored.
+fn missing_records(stored: &ottla_state::mirror::MirrorState) -> Option<String> {
     let what = match stored.missed_offsets {
         _ if stored.is_stale => {
             "it was behind for longer than delete.retention.ms, and may have missed tombstones"
@@ -186,6 +224,8 @@ pub(crate) fn incompleteness(stored: &ottla_state::mirror::MirrorState) -> Optio
 #[derive(Default)]
 pub(crate) struct Tracker {
     partitions: Mutex<BTreeMap<PartitionId, Tracked>>,
+    /// Those that have had a hold under this leader.
+    held: Mutex<BTreeSet<PartitionId>>,
     pub(crate) fetched_bytes: AtomicI64,
 }
 
@@ -210,6 +250,21 @@ impl Tracker {
 
     pub(crate) fn remove(&self, id: PartitionId) {
         self.partitions.lock().remove(&id);
+        self.held.lock().remove(&id);
+    }
+
+    pub(crate) fn note_hold(&self, id: PartitionId) {
+        self.held.lock().insert(id);
+    }
+
+    pub(crate) fn held(&self) -> BTreeSet<PartitionId> {
+        self.held.lock().clone()
+    }
+
+    pub(crate) fn source_epochs(&self) -> BTreeMap<PartitionId, i32> {
+        let partitions = self.partitions.lock();
+        let fetched = (partitions.iter()).filter_map(|(id, it)| Some((*id, it.source_epoch?)));
+        fetched.collect()
     }
 
     pub(crate) fn update<T>(
@@ -224,9 +279,7 @@ impl Tracker {
     /// time advances as soon as its partitions with new records have been updated.
     pub(crate) fn all(&self) -> BTreeMap<PartitionId, Tracked> {
         let partitions = self.partitions.lock();
-        let mut all = partitions.clone();
-        all.values_mut().for_each(|it| _ = it.settle());
-        all
+        (partitions.iter().map(|(id, it)| (*id, it.settled()))).collect()
     }
 }
 

@@ -1,8 +1,9 @@
-//! Names the selected topics that have no mirror, without contacting the source.
+//! Names the selected topics that have no mirror, from what a controller leader has in memory. From cluster
+//! version 17, `source_records` does that.
 
 use std::collections::BTreeMap;
 
-use ottla_admin_client::links::SyncStatus;
+use ottla_admin_client::links::{LinkStatus, SyncStatus, UnmirroredTopic};
 use ottla_state::links::Link;
 use ottla_state::metadata::ClusterMetadata;
 
@@ -13,6 +14,7 @@ use crate::runtime::millis_since;
 /// Precedes the names. Brokers of cluster version 16 report them to each other only in this text.
 const MISSING: &str =
     "these topics of the source have no mirror, so their records are missing here: ";
+const UNKNOWN: &str = "it is unknown which of the source's topics have no mirror, because this controller leader has not listed them yet";
 
 /// Adds what this broker last saw at the source to the warnings of the topics task.
 pub(crate) fn add_last_seen(
@@ -23,9 +25,11 @@ pub(crate) fn add_last_seen(
     let runtime = environment.runtime(link);
     let seen = runtime.unmirrored.lock().clone();
     let Some((at, names)) = seen else {
-        syncs.entry("topics".to_owned()).or_default().warnings.push(
-            "it is unknown which of the source's topics have no mirror, because this controller leader has not listed them yet".to_owned(),
-        );
+        syncs
+            .entry("topics".to_owned())
+            .or_default()
+            .warnings
+            .push(UNKNOWN.to_owned());
         return;
     };
     let link = environment.read(|it| it.links().get(link).cloned());
@@ -41,17 +45,29 @@ pub(crate) fn add_last_seen(
     }
 }
 
-/// Returns the names that [`add_last_seen`] has added in the controller leader, and abridges their
-/// warning.
-pub(crate) fn take_last_seen(syncs: &mut BTreeMap<String, SyncStatus>) -> Vec<String> {
-    for warning in syncs.values_mut().flat_map(|it| &mut it.warnings) {
-        if let Some(names) = warning.strip_prefix(MISSING) {
-            let names = Vec::from_iter(names.split(", ").map(str::to_owned));
-            *warning = format!("{MISSING}{}", abridged(names.clone()).join(", "));
-            return names;
-        }
+/// Moves what [`add_last_seen`] has added in the controller leader to the fields of the status.
+pub(crate) fn take_last_seen(status: &mut LinkStatus, now: i64) {
+    let Some(task) = status.syncs.get_mut("topics") else {
+        status.listed_time_ms = (!status.syncs.contains_key("controller")).then_some(now);
+        return;
+    };
+    let mut listed_at = Some(now - task.age_ms);
+    for warning in task
+        .warnings
+        .extract_if(.., |it| it == UNKNOWN || it.starts_with(MISSING))
+    {
+        let Some(names) = warning.strip_prefix(MISSING) else {
+            listed_at = None;
+            continue;
+        };
+        status
+            .unmirrored
+            .extend(names.split(", ").map(|it| UnmirroredTopic {
+                topic: it.to_owned(),
+                ..Default::default()
+            }));
     }
-    Vec::new()
+    status.listed_time_ms = listed_at;
 }
 
 /// Warns of the local topics that would block a mirror. This needs only the metadata.

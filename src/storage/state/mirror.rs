@@ -61,6 +61,24 @@ pub struct MirrorState {
     /// The offset after the last record that precedes the promotion.
     #[prost(int64, tag = "16")]
     pub records_end: i64,
+    /// Set while the source's deletions are not followed. Requires cluster version 17.
+    #[prost(message, optional, tag = "17")]
+    pub hold: Option<Hold>,
+}
+
+/// The source deleted the last mirrored batch before it could be compared. If the source was rolled
+/// back, the mirror has the only copy of some records.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Hold {
+    /// The end of the records that are in doubt.
+    #[prost(int64, tag = "1")]
+    pub end: i64,
+    /// When the doubt arose.
+    #[prost(int64, tag = "2")]
+    pub since: i64,
+    /// The log start offset that the mirror gets when the hold ends.
+    #[prost(int64, tag = "3")]
+    pub log_start: i64,
 }
 
 /// Recognizes a batch when it is fetched again.
@@ -165,13 +183,19 @@ pub enum MirrorCommand {
     /// Makes a writable partition a mirror with this state.
     #[prost(message, tag = "13")]
     Demote(Box<MirrorState>),
+    /// Begins or extends [`MirrorState::hold`].
+    #[prost(message, tag = "14")]
+    Hold(Hold),
+    /// Ends the hold with this end, but not one that was extended since.
+    #[prost(int64, tag = "15")]
+    Release(i64),
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
 struct StoredCommand {
     #[prost(
         oneof = "MirrorCommand",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
     )]
     command: Option<MirrorCommand>,
 }
@@ -239,6 +263,25 @@ impl MirrorState {
         }
     }
 
+    /// Returns whether offsets without records never had any, because a failover has skipped them.
+    #[must_use]
+    pub fn has_skipped(&self, offsets: std::ops::Range<i64>) -> bool {
+        let is_own =
+            |it: &FailoverPlan| it.mirrored_end <= offsets.start && offsets.start < it.gap_end;
+        // The protocol does not carry the failovers of other clusters, so only their size shows them.
+        self.failover.as_deref().is_some_and(is_own)
+            || offsets.end - offsets.start >= MIRRORED_GAP_MIN
+    }
+
+    /// Returns the log start offset that follows from the source's, unless a hold defers it.
+    fn follow_deletion(&mut self, log_start: i64) -> Option<Offset> {
+        match &mut self.hold {
+            Some(hold) => hold.log_start = hold.log_start.max(log_start),
+            None => return Some(Offset(log_start)),
+        }
+        None
+    }
+
     pub(crate) fn apply_batch(&mut self, header: &BatchHeader) {
         self.last_epoch = self.next_epoch;
         if header.record_count > 0 && !header.is_control() {
@@ -247,16 +290,23 @@ impl MirrorState {
         }
     }
 
-    pub(crate) fn apply(&mut self, command: &MirrorCommand, term: Term) {
+    /// Returns the new log start offset, if the command deletes records.
+    pub(crate) fn apply(&mut self, command: &MirrorCommand, term: Term) -> Option<Offset> {
         match command {
             MirrorCommand::Epoch(epoch) => self.next_epoch = Some(*epoch).filter(|it| *it >= 0),
             MirrorCommand::CaughtUp(at) => self.caught_up_at = Some(*at),
-            MirrorCommand::LogStart(_) => {}
+            MirrorCommand::LogStart(offset) => return self.follow_deletion(*offset),
+            MirrorCommand::Hold(hold) => self.hold = Some(*hold),
+            MirrorCommand::Release(end) => {
+                let released = self.hold.take_if(|it| it.end == *end);
+                return released.map(|it| Offset(it.log_start));
+            }
             MirrorCommand::TombstonesMs(ms) => self.tombstones_ms = Some(*ms).filter(|it| *it >= 0),
             MirrorCommand::Overtaken(missed) => {
                 self.missed_offsets += (missed.end - missed.start.max(self.missed_until)).max(0);
                 self.missed_until = self.missed_until.max(missed.end);
                 (self.last_epoch, self.next_epoch, self.last_batch) = (None, None, None);
+                return self.follow_deletion(missed.start);
             }
             MirrorCommand::SourceEnd(end) => self.source_end = self.source_end.max(*end),
             MirrorCommand::SourceEpoch(epoch) => self.source_epoch = self.source_epoch.max(*epoch),
@@ -268,9 +318,12 @@ impl MirrorState {
             MirrorCommand::Diverged(how) => self.divergence = Some(how.clone()),
             MirrorCommand::Seal(attempt) => self.sealed = self.sealed.max(Some(*attempt)),
             MirrorCommand::Promote(it) => {
-                (self.promoted_term, self.promoted_offset) = (term.0, it.offset)
+                (self.promoted_term, self.promoted_offset) = (term.0, it.offset);
+                // The records stay, and local retention takes over.
+                self.hold = None;
             }
         }
+        None
     }
 }
 

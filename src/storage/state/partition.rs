@@ -288,12 +288,18 @@ impl PartitionState {
         if mirror.promotion().is_some() && !matches!(command, MirrorCommand::Demote(_)) {
             return;
         }
-        mirror.apply(command, term);
+        let is_held = mirror.hold.is_some();
+        if let Some(log_start) = mirror.apply(command, term) {
+            self.move_log_start(log_start);
+        }
         match command {
-            MirrorCommand::LogStart(offset) => self.move_log_start(Offset(*offset)),
-            MirrorCommand::Overtaken(missed) => {
+            // The records stay, so their aborts must. The link has ended the open transactions.
+            MirrorCommand::Overtaken(_) if is_held => {
+                self.producers = Default::default();
+                self.transactions.forget_all();
+            }
+            MirrorCommand::Overtaken(_) => {
                 // The markers of the open transactions may be among the missed offsets.
-                self.move_log_start(Offset(missed.start));
                 (self.producers, self.transactions) = Default::default();
             }
             MirrorCommand::Promote(promotion) => {

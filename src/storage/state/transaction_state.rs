@@ -240,6 +240,12 @@ impl TransactionState {
         self.producers.remove(&id);
     }
 
+    /// Removes the state of all producers, but keeps the aborted transactions.
+    pub(super) fn forget_all(&mut self) {
+        self.producers.clear();
+        self.open.clear();
+    }
+
     /// Discards the list of aborted transactions. Used only by a planted bug.
     pub(super) fn forget_aborted(&mut self) {
         self.aborted.clear();

@@ -64,7 +64,7 @@ mod tests {
         cluster: accept-loss unsafe-recover remove upgrade verify restore erase finish-change
         cluster config: set delete
         group: reset delete delete-offsets import
-        link: promote failover reverse rollback resync delete
+        link: promote failover reverse rollback resync release delete
         queue: create config reset purge redrive
         quota: delete
         schema: delete import

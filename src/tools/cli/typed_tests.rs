@@ -30,6 +30,7 @@ const VALUES: &[&str] = &[
     "3:4",
     "%d.%m.%Y",
     "true",
+    "50MB",
 ];
 const LISTS: &[&str] = &[
     "3,4",

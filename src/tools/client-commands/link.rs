@@ -26,7 +26,7 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Start mirroring topics, with their configs, group offsets, ACLs and schemas.
+    /// Start mirroring topics, with their configs, groups, ACLs, quotas and schemas.
     #[command(mut_arg("topics", |it| it.required(true)), after_help = "Examples:\n  ottla link create old --topics '.*' --dry-run\n  ottla link create old --topics 'orders.*' --exclude orders-test --rate 50MB")]
     Create(configure::Args),
     /// Change a link's settings. A given list replaces the present one.
@@ -74,6 +74,7 @@ enum Command {
         args: reverse::Args,
     },
     Resync(remove::ResyncArgs),
+    Release(remove::ReleaseArgs),
     Delete(remove::DeleteArgs),
 }
 
@@ -99,6 +100,7 @@ pub fn run(args: &Args) -> Exit {
                 Box::pin(reverse::run(args, Some(options))).await
             }
             Command::Resync(args) => Box::pin(remove::resync(args)).await,
+            Command::Release(args) => Box::pin(remove::release(args)).await,
             Command::Delete(args) => Box::pin(remove::delete(args)).await,
         }
     })

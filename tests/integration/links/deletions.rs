@@ -1,7 +1,10 @@
 //! Records that the source deletes while the link is not connected.
 
+use ottla_protocol::messages::InitProducerIdResponse;
+
 use super::failover::await_empty;
 use super::*;
+use crate::support::transactional::{Identity, V2};
 
 #[test]
 fn a_source_that_is_rolled_back_rewritten_and_trimmed_takes_no_record_from_the_mirror() {
@@ -19,7 +22,6 @@ fn a_source_that_is_rolled_back_rewritten_and_trimmed_takes_no_record_from_the_m
     }
     run(&pair.target, "link create old --topics .*");
     pair.await_equal();
-    let mirrored = topics.map(|it| values(&pair.target, it));
 
     run(&pair.target, "link pause old");
     pair.source.kill();
@@ -30,19 +32,88 @@ fn a_source_that_is_rolled_back_rewritten_and_trimmed_takes_no_record_from_the_m
     }
     pair.point_at(&restored, "");
     run(&pair.target, "link resume old");
-    eventually(
-        "the mirrors have stopped",
-        || attempt(&pair.target, "link describe old", "").1,
-        |it| it.matches(" diverged ").count() == topics.len(),
+    await_output(&pair.target, "link describe old", " diverged ");
+    await_output(&pair.target, "link describe old", "hold 7 offsets");
+    feed(&restored, "produce level", "y\n");
+    await_output(&pair.target, "consume level --offset start --exit", "y");
+
+    pair.target.kill_and_restart();
+    let expected = ["a\nb\ny\n", "a\nb\n", "a\nb\n"];
+    assert_eq!(topics.map(|it| values(&pair.target, it)), expected);
+}
+
+/// The source purges `orders` while the link is paused, and then gets the record d.
+fn pair_with_a_hold() -> Pair {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(target, "link create old --topics .*");
+    pair.await_equal();
+    run(target, "link pause old");
+    run(source, "topic trim orders --before end");
+    feed(source, "produce orders", "d\n");
+    run(target, "link resume old");
+    await_output(target, "consume orders --offset start --exit", "d\n");
+    pair
+}
+
+#[test]
+fn a_hold_lasts_until_the_operator_releases_it() {
+    let mut pair = pair_with_a_hold();
+    pair.target.kill_and_restart();
+    let Pair { source, target, .. } = &pair;
+    await_output(target, "link describe old", "hold 3 offsets");
+    assert_fails(target, "link promote old --all", 1, "--accept-incomplete");
+    assert_fails(target, "link release old --all", 0, "delete 3 offsets");
+    assert_eq!(values(target, "orders"), "a\nb\nc\nd\n");
+
+    run(target, "link release old --all --apply");
+    assert_eq!(values(target, "orders"), "d\n");
+    run(source, "topic trim orders --before end");
+    await_empty(target, "orders");
+    run(target, "link promote old --all --apply --wait 120");
+}
+
+#[test]
+fn a_held_record_of_an_unfinished_transaction_is_not_read_as_committed() {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    let (mut client, mut producer) = (source.connect(), Identity::new("unfinished"));
+    client.ask(&producer.find_coordinator());
+    let has_id = |it: &InitProducerIdResponse| it.error_code == ErrorCode::NONE;
+    let given = eventually("a producer id", || client.ask(&producer.init()), has_id);
+    (producer.id, producer.epoch) = (given.producer_id, given.producer_epoch);
+    client.ask_in(V2.produce, &producer.produce("orders", 0, "x"));
+    run(target, "link create old --topics .*");
+    let read = "consume orders --offset start --exit";
+    await_output(target, read, "x\n");
+
+    run(target, "link pause old");
+    eventually("the abort", || client.ask(&producer.init()), has_id);
+    feed(source, "produce orders", "missed\n");
+    run(source, "topic trim orders --before end");
+    feed(source, "produce orders", "d\n");
+    run(target, "link resume old");
+    await_output(target, &format!("{read} --read-committed"), "d\n");
+    assert_eq!(
+        run(target, &format!("{read} --read-committed")),
+        "a\nb\nc\nd\n"
     );
-    assert_eq!(topics.map(|it| values(&pair.target, it)), mirrored);
+}
+
+#[test]
+fn a_promotion_keeps_the_held_records() {
+    let pair = pair_with_a_hold();
+    let promote = "link promote old --all --accept-incomplete --apply --wait 120";
+    run(&pair.target, promote);
+    feed(&pair.target, "produce orders", "e\n");
+    assert_eq!(values(&pair.target, "orders"), "a\nb\nc\nd\ne\n");
 }
 
 #[test]
 fn a_mirror_follows_the_retention_that_it_did_not_see() {
     let pair = Pair::start();
     let Pair { source, target, .. } = &pair;
-    run(target, "link create old --topics .* --sync-configs false");
+    run(target, "link create old --topics .*");
     pair.await_equal();
     run(target, "link pause old");
     run(source, "topic alter orders --set retention.ms=1000");

@@ -5,14 +5,14 @@ use crate::support::transactional::{Identity, V2};
 
 const GAP: i64 = 1 << 30;
 
-fn committed(broker: &Process, group: &str) -> Value {
+pub(super) fn committed(broker: &Process, group: &str) -> Value {
     let text = attempt(broker, &format!("group describe {group} --format json"), "").1;
     serde_json::from_str::<Value>(&text).unwrap_or_default()["groups"][0]["offsets"][0]["committed"]
         .clone()
 }
 
 #[track_caller]
-fn await_committed(broker: &Process, group: &str, offset: i64) {
+pub(super) fn await_committed(broker: &Process, group: &str, offset: i64) {
     eventually(
         "the offset is synced",
         || committed(broker, group),
@@ -482,10 +482,10 @@ fn a_topic_without_a_mirror_is_named_while_the_source_is_down() {
     assert_eq!(pair.target.connect().produce("orders", 0, 1, 1), 3 + GAP);
 
     pair.target.kill_and_restart();
-    await_output(&pair.target, "link describe old", "it is unknown which");
+    await_output(&pair.target, "link describe old", KNOWN);
     await_output(&pair.target, "link describe old", POSSIBLE);
-    let (code, text) = attempt(&pair.target, "link failover old --all --apply", "");
-    assert!(code == Some(0) && text.contains(POSSIBLE), "{text}");
+    let failover = "link failover old --all --apply";
+    assert_fails(&pair.target, failover, 1, "cannot fail over: taken\n");
 }
 
 #[test]

@@ -54,6 +54,8 @@ pub enum Action {
     Rollback(Vec<String>),
     /// Deletes these mirrors, so that they are copied again.
     Resync(Vec<String>),
+    /// Lets the matching mirrors delete the records that they hold although the source has deleted them.
+    Release(Vec<String>),
     /// Deletes it.
     Delete,
 }

@@ -25,6 +25,28 @@ pub struct Settings {
     pub sync_acls: Option<bool>,
     /// Whether schemas are synced.
     pub sync_schemas: Option<bool>,
+    /// Whether group configs are synced.
+    pub sync_group_configs: Option<bool>,
+    /// Whether quotas are synced.
+    pub sync_quotas: Option<bool>,
+    /// Whether synced offsets are removed once the source no longer has them.
+    pub expire_offsets: Option<bool>,
+    /// For how long group offsets wait for a mirror, or 0 for no limit.
+    pub offset_wait_seconds: Option<u32>,
+}
+
+impl Settings {
+    /// Returns whether a setting is on that requires cluster version 17.
+    #[must_use]
+    pub fn need_source_records(&self) -> bool {
+        [
+            self.sync_group_configs,
+            self.sync_quotas,
+            self.expire_offsets,
+        ]
+        .contains(&Some(true))
+            || self.offset_wait_seconds > Some(0)
+    }
 }
 
 /// Regular expressions, each of which must match a whole name.

@@ -8,6 +8,7 @@ use ottla_state::links::FailoverPlan;
 use serde::{Deserialize, Serialize};
 
 use super::settings::Settings;
+use crate::impact::abbreviated;
 
 /// Formats a number of offsets, such as `1 offset` or `2 offsets`.
 #[must_use]
@@ -87,6 +88,10 @@ pub struct Progress {
     pub catch_up_rate: i64,
     /// The offsets that the source deleted before they were mirrored.
     pub missed_offsets: i64,
+    /// The offsets that they keep although the source has deleted them.
+    pub held_offsets: i64,
+    /// The estimated size of those on the leaders' disks, or in the object store.
+    pub held_bytes: i64,
 }
 
 impl Progress {
@@ -101,6 +106,8 @@ impl Progress {
         self.lag_offsets = self.lag_offsets.saturating_add(other.lag_offsets);
         self.catch_up_rate = self.catch_up_rate.saturating_add(other.catch_up_rate);
         self.missed_offsets = self.missed_offsets.saturating_add(other.missed_offsets);
+        self.held_offsets = self.held_offsets.saturating_add(other.held_offsets);
+        self.held_bytes = self.held_bytes.saturating_add(other.held_bytes);
     }
 
     /// Returns how much is mirrored, rounded down, unless the source's end is unknown.
@@ -182,6 +189,8 @@ pub struct MirrorStatus {
     pub unmirrored: Vec<Range<i64>>,
     /// If the topic was writable before, when it and its source stopped following each other.
     pub separated_time_ms: i64,
+    /// Whether group offsets were synced although it lacked the records before them.
+    pub is_left_out: bool,
 }
 
 impl MirrorStatus {
@@ -198,6 +207,33 @@ impl MirrorStatus {
             .chain(self.promoted_at.get(partition).copied())
             .min()
     }
+}
+
+/// Why a selected topic of the source has no mirror.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum UnmirroredState {
+    /// The link is about to create one.
+    #[default]
+    Pending,
+    /// The link cannot create one.
+    Blocked,
+    /// It was promoted, and then deleted here.
+    Retired,
+}
+
+/// A selected topic of the source that has no mirror.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct UnmirroredTopic {
+    /// The topic's name.
+    pub topic: String,
+    /// Why it has none.
+    pub state: UnmirroredState,
+    /// If it is blocked, the cause and the remedy.
+    pub cause: Option<String>,
+    /// If it is retired, the offsets that were written at the source after the promotion.
+    pub late_offsets: i64,
 }
 
 /// The state of one of the controller leader's tasks for a link.
@@ -236,6 +272,10 @@ pub struct LinkStatus {
     pub first_producer_id: i64,
     /// Its tasks by name.
     pub syncs: BTreeMap<String, SyncStatus>,
+    /// The selected topics of the source that have no mirror.
+    pub unmirrored: Vec<UnmirroredTopic>,
+    /// When the source had no other selected topics, in milliseconds since the Unix epoch.
+    pub listed_time_ms: Option<i64>,
     /// Names the local topics that may block a mirror, while topics are not being synced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_topics_warning: Option<String>,
@@ -278,7 +318,56 @@ impl LinkStatus {
                 it.progress.problem.as_ref()?
             ))
         });
-        syncs.chain(mirrors).collect()
+        let late = self.unmirrored.iter().filter(|it| it.late_offsets > 0);
+        let late = late.map(|it| {
+            format!(
+                "topic {}: it was promoted and deleted here, and a producer has since written {} at the source",
+                it.topic,
+                counted_offsets(it.late_offsets)
+            )
+        });
+        syncs.chain(mirrors).chain(late).collect()
+    }
+
+    /// Names the selected topics whose records are missing here.
+    pub fn missing_topics(&self) -> impl Iterator<Item = &String> {
+        let missing = (self.unmirrored.iter()).filter(|it| it.state != UnmirroredState::Retired);
+        missing.map(|it| &it.topic)
+    }
+
+    /// Returns what the link knows to be missing or in doubt, without asking the source.
+    #[must_use]
+    pub fn standing_warnings(&self) -> Vec<String> {
+        let named = |what: &str, topics: Vec<&String>| {
+            (!topics.is_empty()).then(|| format!("{what}: {}", abbreviated(topics.into_iter())))
+        };
+        let mirrors = |is_meant: fn(&MirrorStatus) -> bool| {
+            Vec::from_iter(
+                self.mirrors
+                    .iter()
+                    .filter(|it| is_meant(it))
+                    .map(|it| &it.topic),
+            )
+        };
+        let unlisted = "it is unknown which of the source's topics have no mirror, because the link has not listed them yet";
+        let held = format!(
+            "these mirrors hold {} that the source deleted while the link was disconnected; unless the source was rolled back, run `ottla link release {}`",
+            counted_offsets(self.progress().held_offsets),
+            self.name
+        );
+        let warnings = [
+            self.listed_time_ms.is_none().then(|| unlisted.to_owned()),
+            named(
+                "these topics of the source have no mirror, so their records are missing here",
+                self.missing_topics().collect(),
+            ),
+            named(
+                "group offsets no longer wait for these mirrors, so after a failover, an application may not write their missing records again",
+                mirrors(|it| it.is_left_out),
+            ),
+            named(&held, mirrors(|it| it.progress.held_offsets > 0)),
+        ];
+        warnings.into_iter().flatten().collect()
     }
 
     /// Returns what the link leaves out, and why promotions were canceled.

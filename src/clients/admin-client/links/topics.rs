@@ -6,43 +6,31 @@ use ottla_client::{Client, ClientError, TOPIC_RESOURCE};
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_state::access::{Acl, Operation, Pattern, Permission, ResourceType};
-use ottla_state::topic_config::{self, Values};
+use ottla_state::topic_config::Values;
 
-/// What applications depend on. Replication, tiering and durability stay local.
-const SYNCED: [&str; 18] = [
-    "cleanup.policy",
-    "compression.gzip.level",
-    "compression.type",
-    "compression.zstd.level",
-    "delete.retention.ms",
-    "errors.deadletterqueue.group.enable",
-    "max.compaction.lag.ms",
-    "max.message.bytes",
-    "message.timestamp.after.max.ms",
-    "message.timestamp.before.max.ms",
-    "message.timestamp.type",
-    "min.cleanable.dirty.ratio",
-    "min.compaction.lag.ms",
-    "ottla.retention.wait.for.queues",
-    "retention.bytes",
-    "retention.ms",
-    "segment.bytes",
-    "segment.ms",
-];
+use super::translate::{SYNCED, TIMESTAMP_DIFFERENCE, Translated, translate};
+
 const TOPICS_PER_REQUEST: usize = 500;
 
 /// Returns the effective values of each topic's synced configs, or why they cannot be read.
 pub async fn synced_configs(
     client: &mut Client,
     topics: &[&str],
-) -> Result<BTreeMap<String, Result<Values, String>>, ClientError> {
-    let omitted = || Err("the response has no configs".to_owned());
+) -> Result<BTreeMap<String, Result<Translated, String>>, ClientError> {
+    let omitted =
+        || Err("the response has no configs: allow the link's user to DescribeConfigs".to_owned());
     let mut all = BTreeMap::from_iter(topics.iter().map(|it| ((*it).to_owned(), omitted())));
+    let keys = Vec::from_iter(
+        SYNCED
+            .into_iter()
+            .chain([TIMESTAMP_DIFFERENCE])
+            .map(Into::into),
+    );
     for topics in topics.chunks(TOPICS_PER_REQUEST) {
         let resources = Vec::from_iter(topics.iter().map(|name| DescribeConfigsResource {
             resource_type: TOPIC_RESOURCE,
             resource_name: (*name).into(),
-            configuration_keys: Some(SYNCED.map(Into::into).into()),
+            configuration_keys: Some(keys.clone()),
         }));
         let request = DescribeConfigsRequest {
             resources,
@@ -53,26 +41,21 @@ pub async fn synced_configs(
                 .configs
                 .iter()
                 .filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string())));
-            let values: Values = values
-                .filter(|(name, value)| is_synced(name, value))
-                .collect();
+            let values: Values = values.collect();
             let Some(slot) = all.get_mut(&*result.resource_name) else {
                 continue;
             };
             if result.error_code.is_error() {
-                *slot = Err(format!("DescribeConfigs failed with {}", result.error_code));
+                *slot = Err(format!(
+                    "DescribeConfigs failed with {}: allow the link's user to DescribeConfigs",
+                    result.error_code
+                ));
             } else if values.contains_key("cleanup.policy") {
-                *slot = Ok(values);
+                *slot = translate(&values);
             }
         }
     }
     Ok(all)
-}
-
-/// Older brokers allow smaller segments, which no application depends on.
-fn is_synced(name: &str, value: &str) -> bool {
-    let is_valid = || topic_config::find(name).is_some_and(|it| it.check(value).is_ok());
-    SYNCED.contains(&name) && (!name.starts_with("segment.") || is_valid())
 }
 
 /// The end of a link's warning about the source's fences.

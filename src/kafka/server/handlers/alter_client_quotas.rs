@@ -100,7 +100,12 @@ async fn alter(call: &Call, request: &AlterClientQuotasRequest) -> Result<Vec<Ou
 /// The quota changes for one entity. A rate of `None` removes the quota.
 type Rates = Vec<(Quota, Option<Rate>)>;
 
-fn parse_entry(entry: &AlterClientQuotasEntry) -> Result<(Entity, Rates), String> {
+/// Validates the changes to one entity.
+///
+/// # Errors
+/// Returns why the entity or one of its quotas is invalid.
+#[doc(hidden)]
+pub fn parse_entry(entry: &AlterClientQuotasEntry) -> Result<(Entity, Rates), String> {
     let (entity, mut seen, mut rates) = (entity(&entry.entity)?, BTreeSet::new(), Vec::new());
     for op in &entry.ops {
         check_name(&op.key)?;

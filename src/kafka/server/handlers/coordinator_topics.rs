@@ -31,7 +31,13 @@ pub(super) async fn create(call: &Call, kind: CoordinatorKind) -> Result<(), Err
         configs: configs.into(),
         ..Default::default()
     };
-    let made = create_topics::create_and_wait(call, topic, Instant::now() + CREATE_TIME_MAX).await;
+    let made = create_topics::create_and_wait(
+        call,
+        topic,
+        create_topics::Creation::Requested,
+        Instant::now() + CREATE_TIME_MAX,
+    )
+    .await;
     made.map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)
 }
 

@@ -37,6 +37,25 @@ const QUOTA_FROM: i16 = 6;
 /// The outcome for one topic.
 type CreateOutcome = Result<CreatedTopic, ApiError>;
 
+/// Why topics are created.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Creation {
+    Requested,
+    /// They are only validated.
+    DryRun,
+    /// A client has only asked for their metadata.
+    Automatic,
+}
+
+impl Creation {
+    const fn of(request: &CreateTopicsRequest) -> Self {
+        match request.validate_only {
+            true => Self::DryRun,
+            false => Self::Requested,
+        }
+    }
+}
+
 /// Handles one CreateTopics request.
 pub async fn handle(call: &Call, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let deadline =
@@ -48,7 +67,7 @@ pub async fn handle(call: &Call, request: CreateTopicsRequest) -> CreateTopicsRe
     let made = if admitted.is_empty() {
         Vec::new()
     } else {
-        create(call, &admitted, request.validate_only, decided_by).await
+        create(call, &admitted, Creation::of(&request), decided_by).await
     };
     if !request.validate_only {
         let ids = made.iter().flatten().map(id_of).collect::<Vec<_>>();
@@ -101,7 +120,7 @@ fn authorize_and_charge(call: &Call, topic: &CreatableTopic, validate_only: bool
 pub(super) async fn create(
     call: &Call,
     topics: &[CreatableTopic],
-    validate_only: bool,
+    creation: Creation,
     deadline: Instant,
 ) -> Vec<CreateOutcome> {
     let wanted: Vec<NewTopic> = topics
@@ -109,7 +128,7 @@ pub(super) async fn create(
         .map(|topic| to_new_topic(call, topic))
         .collect();
     let Err(why) = await_seeds(call, &wanted, deadline).await else {
-        return commit(call, &wanted, validate_only, deadline).await;
+        return commit(call, &wanted, creation, deadline).await;
     };
 
     let is_early = |topic: &NewTopic| needs_seeds(topic) && topic.replication_factor == -1;
@@ -121,7 +140,7 @@ pub(super) async fn create(
     let mut made = commit(
         call,
         &others,
-        validate_only,
+        creation,
         deadline.max(Instant::now() + DECIDE_TIME_MIN),
     )
     .await
@@ -139,9 +158,10 @@ pub(super) async fn create(
 async fn commit(
     call: &Call,
     topics: &[NewTopic],
-    validate_only: bool,
+    creation: Creation,
     deadline: Instant,
 ) -> Vec<CreateOutcome> {
+    let validate_only = creation == Creation::DryRun;
     let (configured, alive) = (&call.context.topics, call.context.alive());
     let avoided = avoided_brokers(&call.context.node, &alive);
     let decide = |controller: &ClusterMetadata| {
@@ -173,6 +193,9 @@ async fn commit(
             .filter(|it| !it.0.assignments.is_empty());
         let marks =
             manual.filter_map(|it| controller.decide_mark_created(&it.1.as_ref().ok()?.record));
+        let automatic = (decided.iter().flatten())
+            .filter(|_| creation == Creation::Automatic)
+            .filter_map(|it| controller.decide_mark_auto_created(id_of(it)));
         let records: Vec<Record> = match validate_only {
             true => Vec::new(),
             false => decided
@@ -180,6 +203,7 @@ async fn commit(
                 .flatten()
                 .map(|created| created.record.clone())
                 .chain(marks)
+                .chain(automatic)
                 .collect(),
         };
         Ok((records, decided))
@@ -405,7 +429,7 @@ pub(super) async fn create_automatically(
         Quota::Mutations,
         usize::try_from(call.context.topics.partitions).unwrap_or(0),
     );
-    create_and_wait(call, topic, deadline).await
+    create_and_wait(call, topic, Creation::Automatic, deadline).await
 }
 
 /// Creates a topic if it does not exist, and waits until its partitions have leaders.
@@ -415,9 +439,10 @@ pub(super) async fn create_automatically(
 pub(super) async fn create_and_wait(
     call: &Call,
     topic: CreatableTopic,
+    creation: Creation,
     deadline: Instant,
 ) -> Result<(), ErrorCode> {
-    match create(call, std::slice::from_ref(&topic), false, deadline)
+    match create(call, std::slice::from_ref(&topic), creation, deadline)
         .await
         .pop()
     {

@@ -10,9 +10,11 @@ use ottla_replica::{MirrorGuard, MirrorWrite, Replica, SubmitError};
 use ottla_server::handlers::batch_sampler::BatchSampler;
 use tokio::time::timeout;
 
-use super::cursor::invalid;
+use super::batches::invalid;
 use crate::tracker::Fault;
 
+/// With more, a commit could time out only because it waits behind the others.
+pub(super) const COMMITS_AT_ONCE: usize = 128;
 /// The highest limit on a decompressed batch that Produce allows.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
 const YIELD_FROM: usize = 1 << 20;

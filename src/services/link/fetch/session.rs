@@ -9,7 +9,7 @@ use futures::StreamExt as _;
 use futures::future::join;
 use ottla_admin_client::links::MirrorState;
 use ottla_base::flaws::Flaw;
-use ottla_base::ids::{PartitionId, TopicId};
+use ottla_base::ids::{Offset, PartitionId, ProducerIdentity, Timestamp, TopicId};
 use ottla_base::sync::Mutex;
 use ottla_client::{ClientError, Connection};
 use ottla_net::rate_limit::RateLimit;
@@ -22,15 +22,18 @@ use ottla_state::mirror::MirrorCommand;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::append;
-use super::cursor::{Cursor, Fetched};
+use super::append::{self, COMMITS_AT_ONCE};
+use super::batches::Fetched;
+use super::cursor::{Cursor, OnDoubt};
 use super::fetch_session::FetchSession;
-use super::retention::Retention;
+use super::{holds, tombstones};
 use crate::environment::Environment;
 use crate::runtime::LinkRuntime;
-use crate::source::{
-    EARLIEST, LATEST, SourcePartition, check_continues, epoch_ends, fault_of, list_offsets,
+use crate::source::offsets::{
+    EARLIEST, EpochEnd, LATEST, check_continues, epoch_ends, list_offsets,
 };
+use crate::source::{SourcePartition, fault_of};
+use crate::source_records;
 use crate::tracker::{Fault, Tracked};
 
 /// The memory for one round of responses of a link's sessions, and the limits of each share.
@@ -41,8 +44,6 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a session stays without partitions. Its broker may have left the source for good. This
 /// outlasts the longest backoff, so that a failing partition does not reconnect for each retry.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// With more, a commit could time out only because it waits behind the others.
-pub(super) const COMMITS_AT_ONCE: usize = 128;
 const TOPIC_IDS_FROM: i16 = 13;
 /// The period over which the rate of a catch-up is measured.
 const RATE_WINDOW_MS: i64 = 60_000;
@@ -65,7 +66,6 @@ pub(super) struct Assignment {
     pub(super) replica: Arc<Replica>,
     pub(super) guard: MirrorGuard,
     pub(super) source: SourcePartition,
-    pub(super) retention: Retention,
 }
 
 /// Adds a partition to a session, or removes it.
@@ -76,7 +76,7 @@ struct Round {
     id: PartitionId,
     writes: Vec<MirrorWrite>,
     /// The source's high watermark, or the fault that follows the writes.
-    outcome: Result<i64, Fault>,
+    outcome: Result<Offset, Fault>,
 }
 
 struct Session<'a> {
@@ -143,12 +143,12 @@ impl Session<'_> {
     }
 
     /// Queues a partition's writes for the next commit.
-    fn finish_round(&mut self, id: PartitionId, outcome: Result<i64, Fault>) {
+    fn finish_round(&mut self, id: PartitionId, outcome: Result<Offset, Fault>) {
         let Some((_, cursor)) = self.partitions.get_mut(&id) else {
             return;
         };
         match &outcome {
-            Ok(_) => self.fetches.advance(id, cursor.fetch_offset()),
+            Ok(_) => self.fetches.advance(id, cursor.fetch_offset().0),
             Err(fault) => {
                 self.fetches.remove(id);
                 if fault.state == MirrorState::Diverged {
@@ -191,8 +191,7 @@ impl Session<'_> {
                 ));
                 continue;
             };
-            cursor.retention = assignment.retention;
-            cursor.is_added = self.shared.environment.added_partitions.contains(id);
+            configure(&self.shared.environment, &assignment, &mut cursor);
             cursor.store_source_epoch(assignment.source.epoch);
             if is_checked {
                 asked.extend(
@@ -202,13 +201,14 @@ impl Session<'_> {
                 );
             }
             self.fetches
-                .add(id, assignment.source.clone(), cursor.fetch_offset());
+                .add(id, assignment.source.clone(), cursor.fetch_offset().0);
             self.partitions.insert(id, (assignment, cursor));
         }
 
         if let Some(ends) = epoch_ends(connection, &asked.1).await? {
             for (id, (source, epoch)) in asked.0.into_iter().zip(asked.1) {
-                let last = (epoch, self.partitions[&id].1.end);
+                let end = self.partitions[&id].1.end;
+                let last = EpochEnd { epoch, end };
                 if let Err(fault) = ends.of(&source).and_then(|it| check_continues(last, it)) {
                     self.finish_round(id, Err(fault));
                 }
@@ -291,9 +291,9 @@ impl Session<'_> {
                 }
                 let fetched = Fetched {
                     records,
-                    log_start: data.log_start_offset,
-                    high_watermark: data.high_watermark,
-                    asked_at,
+                    log_start: Offset(data.log_start_offset),
+                    high_watermark: Offset(data.high_watermark),
+                    asked_at: Timestamp(asked_at),
                     tombstones_ms: None,
                 };
                 parts.insert(id, (data.error_code, fetched));
@@ -309,17 +309,10 @@ impl Session<'_> {
                 (it.settle(), it.tombstones_ms, it.lowest_tombstones_ms())
             });
             let (caught_up_at, latest, lowest) = tracked.unwrap_or_default();
-            cursor.caught_up_at = cursor.caught_up_at.max(caught_up_at);
+            cursor.caught_up_at = cursor.caught_up_at.max(caught_up_at.map(Timestamp));
             cursor.lower_tombstones_ms(lowest);
-            let config = assignment.replica.config();
-            let local = Retention::of_mirror(&config).tombstones_ms;
+            let local = tombstones::of_mirror(&assignment.replica.config());
             fetched.tombstones_ms = local.into_iter().chain(latest).min();
-            // Kafka Streams deletes these records as soon as it has processed them.
-            cursor.is_purged = assignment.source.topic.ends_with("-repartition")
-                && [config.retention_ms, config.retention_bytes]
-                    .into_iter()
-                    .flatten()
-                    .all(|it| it < 0);
             bytes += fetched.records.len();
             match code {
                 ErrorCode::NONE if cursor.is_beyond(&fetched) => out_of_range.push(id),
@@ -353,7 +346,7 @@ impl Session<'_> {
             {
                 Ok(()) => {
                     self.fetches.remove(id);
-                    self.fetches.add(id, source, cursor.fetch_offset());
+                    self.fetches.add(id, source, cursor.fetch_offset().0);
                 }
                 Err(fault) => self.finish_round(id, Err(fault)),
             }
@@ -383,10 +376,13 @@ impl Session<'_> {
         }: Round,
     ) -> (PartitionId, Result<(), Fault>) {
         let (assignment, cursor) = &self.partitions[&id];
+        if cursor.may_hold {
+            self.shared.runtime.tracker.note_hold(id);
+        }
         let committed =
             append::commit(&assignment.replica, assignment.guard, writes, &self.samples).await;
         let (bytes, source_end) = match (committed, outcome) {
-            (Ok(bytes), Ok(end)) => (bytes, end),
+            (Ok(bytes), Ok(Offset(end))) => (bytes, end),
             (Err(fault), _) | (_, Err(fault)) => return (id, Err(fault)),
         };
         self.shared
@@ -395,21 +391,22 @@ impl Session<'_> {
             .fetched_bytes
             .fetch_add(bytes.try_into().unwrap_or(0), Ordering::Relaxed);
 
-        let (now, lag) = (self.shared.environment.now(), source_end - cursor.end);
+        let (now, Offset(end)) = (self.shared.environment.now(), cursor.end);
+        let lag = source_end - end;
         self.track(id, |it| {
             if it.source_end.replace(source_end) != Some(source_end) {
                 it.changed_at = now;
             }
-            (it.caught_up_at, it.fault) = (cursor.caught_up_at, None);
-            it.source_start = cursor.source_start;
-            it.idle_in = (lag == 0 && cursor.fetch_offset() == source_end)
+            (it.caught_up_at, it.fault) = (cursor.caught_up_at.map(|at| at.0), None);
+            it.source_start = cursor.source_start.map(|start| start.0);
+            it.idle_in = (lag == 0 && cursor.fetch_offset().0 == source_end)
                 .then(|| Arc::clone(&self.confirmed_at));
             let since = it
                 .behind_in
                 .take()
-                .filter(|it| it.0 == cursor.end)
+                .filter(|it| it.0 == end)
                 .map_or(now, |it| it.1);
-            it.behind_in = (lag > 0).then(|| (cursor.end, since, Arc::clone(&self.drained_at)));
+            it.behind_in = (lag > 0).then(|| (end, since, Arc::clone(&self.drained_at)));
             it.baseline = match it.baseline {
                 _ if lag <= 0 => None,
                 Some((at, earlier)) if now - at > RATE_WINDOW_MS => {
@@ -422,17 +419,40 @@ impl Session<'_> {
     }
 }
 
+fn configure(environment: &Environment, assignment: &Assignment, cursor: &mut Cursor) {
+    let (replica, config) = (&assignment.replica, assignment.replica.config());
+    cursor.is_added = source_records::is_added(environment, replica.id());
+    // Kafka Streams deletes these records as soon as it has processed them.
+    let mut limits = [config.retention_ms, config.retention_bytes]
+        .into_iter()
+        .flatten();
+    cursor.is_purged = assignment.source.topic.ends_with("-repartition") && limits.all(|it| it < 0);
+    cursor.on_doubt = match environment.has_source_records() {
+        _ if environment.has_flaw(Flaw::LinkHoldOmitted) => OnDoubt::Follow,
+        true => OnDoubt::Hold,
+        false if cursor.is_purged => OnDoubt::Follow,
+        false => OnDoubt::Wait {
+            retention_ms: holds::retention_ms(replica),
+        },
+    };
+}
+
 /// Returns `None` while the log has entries that are not applied.
 fn open_cursor(replica: &Replica, is_checked: bool) -> Option<Cursor> {
     let (marks, mut stored) = (replica.watermarks(), replica.mirror_state());
     stored.last_batch.take_if(|_| !is_checked);
-    let open = replica
+    let open: Vec<_> = replica
         .machine()
         .lock()
         .transactions()
         .producers()
-        .filter_map(|(id, it)| it.open.map(|_| id.0))
+        .filter_map(|(id, it)| {
+            it.open.map(|_| ProducerIdentity {
+                id,
+                epoch: it.epoch,
+            })
+        })
         .collect();
-    let cursor = Cursor::new(marks.log_start.0..marks.high_watermark.0, &stored, open);
+    let cursor = Cursor::new(marks.log_start..marks.high_watermark, &stored, &open);
     (replica.log().state().log_end_offset == marks.high_watermark).then_some(cursor)
 }

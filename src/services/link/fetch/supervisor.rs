@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_admin_client::links::MirrorState;
+use ottla_admin_client::links::view::Whom;
 use ottla_base::ids::{PartitionId, TopicId};
 use ottla_base::printable::shown;
 use ottla_base::sync::end_broker_on_panic;
@@ -17,8 +18,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use super::retention::Retention;
 use super::session::{self, Assignment, Order, Shared};
+use super::tombstones::{self, TombstonesMs};
 use crate::environment::{Environment, MirroredTopic};
 use crate::error::Error;
 use crate::runtime::LinkRuntime;
@@ -88,6 +89,10 @@ pub(crate) async fn run(environment: Arc<Environment>, runtime: Arc<LinkRuntime>
     loop {
         let changed = std::mem::take(&mut *runtime.changed.lock());
         changed.into_iter().for_each(|id| this.refresh(id));
+        let deposed = std::mem::take(&mut *runtime.deposed.lock());
+        for (id, epoch) in deposed {
+            this.leave_deposed(id, epoch);
+        }
         let next = this.due.first().map(|(at, _)| earliest.max(*at));
         tokio::select! {
             biased;
@@ -106,19 +111,21 @@ pub(crate) async fn run(environment: Arc<Environment>, runtime: Arc<LinkRuntime>
     }
 }
 
-/// Returns the source's topics, and their retention.
+/// Returns the source's topics, and for how long they keep tombstones.
 async fn look_up(
+    environment: &Environment,
     client: &mut Client,
     topics: &[MirroredTopic],
-) -> Result<(SourceTopics, BTreeMap<String, Retention>), Error> {
-    let source = SourceTopics::of(client, topics).await?;
+) -> Result<(SourceTopics, BTreeMap<String, TombstonesMs>), Error> {
+    // A deposed leader would look like a source that has lost records.
+    let source = SourceTopics::of(environment, client, topics, Whom::Replicas).await?;
     let names = Vec::from_iter(
         topics
             .iter()
             .filter(|it| source.origin_of(it).is_ok())
             .map(|it| it.name.as_str()),
     );
-    Ok((source, Retention::read(client, &names).await?))
+    Ok((source, tombstones::of_source(client, &names).await?))
 }
 
 impl Supervisor {
@@ -134,7 +141,8 @@ impl Supervisor {
                 .links()
                 .unpromoted(id.topic)
                 .filter(|it| it.link == self.link.name)?;
-            Some((mirror.phase(), mirror.attempt))
+            let is_fetched = mirror.phase() == MirrorPhase::Mirroring && !mirror.is_placeholder;
+            Some((is_fetched, mirror.attempt))
         });
         let led = environment
             .context
@@ -147,8 +155,10 @@ impl Supervisor {
             Some(_) => runtime.tracker.add(id, environment.now()),
             None => runtime.tracker.remove(id),
         }
-        let led =
-            led.filter(|(_, (phase, _))| *phase == MirrorPhase::Mirroring && !self.link.is_paused);
+        if (led.as_ref()).is_some_and(|((_, replica), _)| replica.mirror_state().hold.is_some()) {
+            runtime.tracker.note_hold(id);
+        }
+        let led = led.filter(|(_, (is_fetched, _))| *is_fetched && !self.link.is_paused);
         let led = led.map(|((term, replica), (_, attempt))| Led {
             replica,
             guard: MirrorGuard { term, attempt },
@@ -174,7 +184,19 @@ impl Supervisor {
         }
     }
 
+    /// Looks for a partition's leader again, if it is still fetched in this epoch of the source.
+    fn leave_deposed(&mut self, id: PartitionId, epoch: i32) {
+        let fetched = self.shared.runtime.tracker.update(id, |it| it.source_epoch);
+        if fetched == Some(Some(epoch))
+            && let Some(session) = self.unassign(id)
+        {
+            _ = session.orders.send((id, None));
+            self.retry(id, Fault::waiting("its leader at the source was deposed"));
+        }
+    }
+
     fn unassign(&mut self, id: PartitionId) -> Option<&SessionHandle> {
+        (self.shared.runtime.tracker).update(id, |it| it.source_epoch = None);
         let (broker, _) = self.led.get_mut(&id)?.assigned.take()?;
         let session = self.sessions.get_mut(&broker)?;
         session.partitions.remove(&id);
@@ -262,7 +284,7 @@ impl Supervisor {
         }
 
         let source = match environment.reuse(&self.link, &mut self.client).await {
-            Ok(client) => look_up(client, &topics).await,
+            Ok(client) => look_up(environment, client, &topics).await,
             Err(error) => Err(error),
         };
         let source = source
@@ -286,7 +308,7 @@ impl Supervisor {
 
     fn assign(
         &mut self,
-        (source, retention): &(SourceTopics, BTreeMap<String, Retention>),
+        (source, tombstones_ms): &(SourceTopics, BTreeMap<String, TombstonesMs>),
         topic: &MirroredTopic,
         id: PartitionId,
     ) -> Result<(), Fault> {
@@ -317,14 +339,13 @@ impl Supervisor {
             }
         });
 
-        let retention = retention.get(&topic.name).copied();
-        if let Some(retention) = retention {
-            let (tracker, now) = (&self.shared.runtime.tracker, self.shared.environment.now());
-            tracker.update(id, |it| {
-                it.observe_tombstones_ms(retention.tombstones_ms, now)
-            });
-        }
-        let synced = Retention::of_mirror(&led.replica.config());
+        let (tracker, now) = (&self.shared.runtime.tracker, self.shared.environment.now());
+        tracker.update(id, |it| {
+            it.source_epoch = Some(source.epoch);
+            if let Some(ms) = tombstones_ms.get(&topic.name) {
+                it.observe_tombstones_ms(*ms, now);
+            }
+        });
         self.assignments += 1;
         led.assigned = Some((broker, self.assignments));
         session.partitions.insert(id);
@@ -333,7 +354,6 @@ impl Supervisor {
             replica: Arc::clone(&led.replica),
             guard: led.guard,
             source,
-            retention: retention.map_or(synced, |it| it.or_lower(synced)),
         };
         // If the session has just ended, its partitions are retried when it is joined.
         _ = session.orders.send((id, Some(assignment)));

@@ -7,17 +7,18 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use ottla_admin_client::links::MirrorState;
+use ottla_admin_client::links::topics::synced_configs;
 use ottla_client::Client;
 use ottla_replica::{MirrorGuard, MirrorWrite, Replica};
 use ottla_server::handlers::batch_sampler::BatchSampler;
 use ottla_state::links::{Link, MirrorPhase};
 use ottla_state::mirror::MirrorCommand;
+use ottla_state::topic_config::{TopicConfig, Values};
 use tokio::time::sleep;
 
 use super::append;
+use super::append::COMMITS_AT_ONCE;
 use super::cursor::lowest_tombstones_ms;
-use super::retention::Retention;
-use super::session::COMMITS_AT_ONCE;
 use crate::environment::Environment;
 use crate::error::Result;
 use crate::runtime::LinkRuntime;
@@ -38,14 +39,14 @@ struct Watched {
 }
 
 /// Runs until it is canceled.
-pub(crate) async fn run(environment: Arc<Environment>, runtime: Arc<LinkRuntime>, link: Link) {
+pub(super) async fn run(environment: &Environment, runtime: &LinkRuntime, link: &Link) {
     let mut client = None;
     for round in (0..SLOW_ROUNDS).cycle() {
         sleep(INTERVAL).await;
         let all = runtime.tracker.all().into_iter();
         let watched = Vec::from_iter(all.filter_map(|(id, tracked)| {
             let replica = environment.context.replicas.get(id)?;
-            watch(&environment, &link, replica, &tracked, round == 0)
+            watch(environment, link, replica, &tracked, round == 0)
         }));
         if watched.is_empty() {
             client = None;
@@ -55,13 +56,13 @@ pub(crate) async fn run(environment: Arc<Environment>, runtime: Arc<LinkRuntime>
         let topics = BTreeSet::from_iter(watched.iter().map(|it| it.topic.as_str()));
         let topics = Vec::from_iter(topics);
         // The fetcher reports a source that fails.
-        let source = Box::pin(read(&environment, &link, &mut client, &topics)).await;
+        let source = Box::pin(read(environment, link, &mut client, &topics)).await;
         let source = source.inspect_err(|_| client = None).unwrap_or_default();
         let now = environment.now();
         let stores = Vec::from_iter(
             watched
                 .iter()
-                .map(|it| store(&runtime, it, source.get(&it.topic), now)),
+                .map(|it| store(runtime, it, source.get(&it.topic), now)),
         );
         let stores = futures::stream::iter(stores).buffer_unordered(COMMITS_AT_ONCE);
         stores.collect::<()>().await;
@@ -82,7 +83,7 @@ fn watch(
     let is_behind = tracked.caught_up_at < Some(environment.now() - BEHIND_AFTER_MS);
     // The value may change again before a mirror that falls behind can reach the source.
     let may_be_outdated = || {
-        let local = Retention::of_mirror(&replica.config()).tombstones_ms;
+        let local = of_mirror(&replica.config());
         local != tracked.tombstones_ms || (local.is_some() && !link.syncs_configs)
     };
     let is_due = is_behind || (is_slow_round && may_be_outdated());
@@ -112,16 +113,38 @@ async fn read(
     link: &Link,
     client: &mut Option<Client>,
     topics: &[&str],
-) -> Result<BTreeMap<String, Retention>> {
-    Ok(Retention::read(environment.reuse(link, client).await?, topics).await?)
+) -> Result<BTreeMap<String, TombstonesMs>> {
+    of_source(environment.reuse(link, client).await?, topics).await
+}
+
+/// `delete.retention.ms`, or `None` if the topic is not compacted.
+pub(super) type TombstonesMs = Option<i64>;
+
+/// Reads the source's configs, and omits the topics for which it returns an error.
+pub(super) async fn of_source(
+    client: &mut Client,
+    topics: &[&str],
+) -> Result<BTreeMap<String, TombstonesMs>> {
+    let parse = |configs: &Values| {
+        let ms = configs.get("delete.retention.ms")?.parse().ok();
+        ms.filter(|_| configs["cleanup.policy"].contains("compact"))
+    };
+    let all = synced_configs(client, topics).await?.into_iter();
+    let known = all.filter_map(|(name, configs)| Some((name, parse(&configs.ok()?.values))));
+    Ok(known.collect())
+}
+
+/// Returns a mirror's own config, which may be outdated.
+pub(super) fn of_mirror(config: &TopicConfig) -> TombstonesMs {
+    (config.compact).then_some(config.compaction.delete_retention_ms)
 }
 
 /// Records the source's value, and commits the lowest one, so that the next leader knows it too.
-async fn store(runtime: &LinkRuntime, watched: &Watched, source: Option<&Retention>, now: i64) {
+async fn store(runtime: &LinkRuntime, watched: &Watched, source: Option<&TombstonesMs>, now: i64) {
     let replica = &watched.replica;
     let observed = runtime.tracker.update(replica.id(), |it| {
         if let Some(source) = source {
-            it.observe_tombstones_ms(source.tombstones_ms, now);
+            it.observe_tombstones_ms(*source, now);
         }
         it.lowest_tombstones_ms()
     });
@@ -130,7 +153,7 @@ async fn store(runtime: &LinkRuntime, watched: &Watched, source: Option<&Retenti
     }
 
     let (marks, stored) = (replica.watermarks(), replica.mirror_state().tombstones_ms);
-    let local = Retention::of_mirror(&replica.config()).tombstones_ms;
+    let local = of_mirror(&replica.config());
     let observed = observed.flatten().into_iter().chain(local).min();
     let lowest = lowest_tombstones_ms(stored, observed, marks.log_start < marks.high_watermark);
     if let Some(ms) = lowest.filter(|_| lowest != stored) {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ottla_archiver::final_fillers;
-use ottla_base::ids::{ProducerIdentity, Timestamp};
+use ottla_base::ids::{Offset, ProducerIdentity, Timestamp};
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::marker::Marker;
 use ottla_state::links::{FailoverPlan, ForcedAbort, Mirror};
@@ -65,21 +65,27 @@ pub(super) fn open_transactions(state: &PartitionState) -> Vec<ForcedAbort> {
         .collect()
 }
 
+pub(crate) fn abort_marker(producer: ProducerIdentity, offset: Offset, at: Timestamp) -> Bytes {
+    let marker = Marker {
+        producer,
+        commits: false,
+        number: None,
+        coordinator_epoch: 0,
+    };
+    // The CRC does not cover the base offset.
+    Bytes::from([&offset.0.to_be_bytes()[..], &marker.encode(at)[8..]].concat())
+}
+
 /// Returns all batches of a plan. Every leader builds the same ones.
 pub(super) fn batches(plan: &FailoverPlan) -> Vec<(BatchHeader, Bytes)> {
     let at = Timestamp(plan.time_ms);
     let aborts = plan.aborted.iter().zip(plan.gap_end..).map(|(it, offset)| {
-        let marker = Marker {
-            producer: ProducerIdentity::new(
-                it.producer_id,
-                it.producer_epoch.try_into().unwrap_or(0),
-            ),
-            commits: false,
-            number: None,
-            coordinator_epoch: 0,
-        };
-        // The CRC does not cover the base offset.
-        Bytes::from([&offset.to_be_bytes()[..], &marker.encode(at)[8..]].concat())
+        let epoch = it.producer_epoch.try_into().unwrap_or(0);
+        abort_marker(
+            ProducerIdentity::new(it.producer_id, epoch),
+            Offset(offset),
+            at,
+        )
     });
     let all = final_fillers(plan.mirrored_end..plan.gap_end, at)
         .into_iter()

@@ -4,18 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin_client::group_offsets::active_members;
 use ottla_admin_client::links::MirrorState;
-use ottla_base::ids::PartitionId;
+use ottla_admin_client::links::view::Whom;
+use ottla_base::ids::{Offset, PartitionId};
 use ottla_client::Client;
 use ottla_state::links::{Link, Mirror};
 
 use super::steps;
 use crate::environment::{Environment, MirroredTopic};
-use crate::error::{Error, Result, abridged, refuse_any};
+use crate::error::{Error, Result, abridged, fail_with_any, refuse_any};
+use crate::groups::SourceGroup;
 use crate::handover::failover::EPOCH_MAX;
 use crate::handover::{PartitionFacts, Step};
-use crate::source::{SourceTopics, log_ends};
+use crate::source::SourceTopics;
+use crate::source::offsets::{EpochEnd, log_ends};
 use crate::sync::configs::OVERCOMPACTED;
-use crate::sync::offsets::{self, SourceGroup};
+use crate::sync::offsets;
+use crate::sync::source_groups::{self, Depth};
 use crate::tracker::Fault;
 
 /// How long the source must have had no writes before a promotion begins.
@@ -41,15 +45,26 @@ impl Checked {
     }
 }
 
-/// Checks the topics. With `seals`, it seals them first, so that the mirrors' ends are final.
+/// What a check is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// Whether a promotion may begin.
+    Request,
+    /// Seals the topics first, so that the mirrors' ends are final. It leaves the groups to the next check.
+    Seal,
+    /// Whether the sealed topics may be promoted.
+    Decide,
+}
+
 pub(crate) async fn run(
     environment: &Environment,
     link: &Link,
     client: &mut Client,
     topics: &[MirroredTopic],
-    seals: bool,
+    stage: Stage,
 ) -> Result<Checked> {
-    let (source, mut checked) = (SourceTopics::of(client, topics).await?, Checked::default());
+    let source = SourceTopics::of(environment, client, topics, Whom::All).await?;
+    let (seals, mut checked) = (stage != Stage::Request, Checked::default());
     let epoch =
         |topic: &MirroredTopic, id| source.partition(topic, id).map_or(0, |it| it.epoch.max(0));
     let step = |topic: &MirroredTopic, id| match epoch(topic, id) {
@@ -57,8 +72,10 @@ pub(crate) async fn run(
         _ => Step::Inspect,
     };
     checked.partitions = steps::run(environment, link, topics, &step).await;
-    if link.syncs_offsets {
-        checked.groups = offsets::read(environment, link, client, topics, true).await?;
+    if link.syncs_offsets && stage != Stage::Seal {
+        let read = source_groups::read(environment, link, client, topics, Depth::Final).await?;
+        fail_with_any(read.errors)?;
+        checked.groups = read.groups;
         checked.blockers = active_groups(client, topics, &checked.groups).await?;
         if !seals {
             let skipped =
@@ -70,10 +87,24 @@ pub(crate) async fn run(
     let last_batches = checked
         .partitions
         .iter()
-        .filter_map(|(id, it)| Some((*id, (it.last_epoch?, it.end))))
+        .filter_map(|(id, it)| {
+            let (epoch, end) = (it.last_epoch?, Offset(it.end));
+            Some((*id, EpochEnd { epoch, end }))
+        })
         .collect();
     let ends = log_ends(client, &source, topics, &last_batches).await;
+    // A leader that was deposed meanwhile has still answered.
+    let later = match stage {
+        Stage::Decide => Some(SourceTopics::of(environment, client, topics, Whom::All).await?),
+        Stage::Request | Stage::Seal => None,
+    };
+    let view = &later.as_ref().unwrap_or(&source).0;
     for topic in topics {
+        let name = &topic.name;
+        if !view.has_same_leaders(name, source.listed(name)) {
+            let why = format!("topic {name} has just changed a leader at the source");
+            checked.unknown.push(why);
+        }
         if source
             .origin_of(topic)
             .is_ok_and(|it| it.partitions.len() != topic.partitions)
@@ -85,13 +116,14 @@ pub(crate) async fn run(
         }
         let faults = topic.partition_ids().filter_map(|id| {
             let fault = match (checked.partitions.get(&id), &ends[&id]) {
+                _ if let Some(why) = view.dispute(name, id.partition.0) => Fault::waiting(why),
                 (_, Err(fault)) => fault.clone(),
                 (None, _) => Fault::waiting("its leader in this cluster is not ready"),
                 _ if epoch(topic, id) > EPOCH_MAX => Fault::failed(format!(
                     "its leader epoch at the source is above {EPOCH_MAX}"
                 )),
                 (Some(facts), Ok(end)) => {
-                    Fault::failed(blocker(&topic.mirror, facts, *end, seals)?)
+                    Fault::failed(blocker(&topic.mirror, facts, end.0, seals)?)
                 }
             };
             Some((fault, id.partition))
@@ -190,4 +222,64 @@ async fn active_groups(
         }
     }
     Ok(blockers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_complete_and_quiet_mirror_passes_without_an_override() {
+        type Change = fn(&mut Mirror, &mut PartitionFacts);
+        let cases: [(Change, Option<&str>); 9] = [
+            (|_, _| {}, None),
+            (|_, it| it.end = 9, Some("the mirror ends at offset 9")),
+            (|_, it| it.quiet_ms = 0, Some("without writes")),
+            (
+                |_, it| it.open_transaction = Some(3),
+                Some("a transaction is open"),
+            ),
+            (
+                |_, it| it.shares_producer_ids = true,
+                Some("--restart-producers"),
+            ),
+            (
+                |it, _| it.is_overcompacted = true,
+                Some("stopped compacting"),
+            ),
+            (
+                |_, it| it.incompleteness = Some("held".to_owned()),
+                Some("held"),
+            ),
+            (
+                |mirror, it| {
+                    (mirror.allows_incomplete, it.incompleteness) = (true, Some(String::new()))
+                },
+                None,
+            ),
+            (
+                |mirror, it| {
+                    (mirror.allows_incomplete, it.fault) = (true, Some("diverged".to_owned()))
+                },
+                Some("diverged"),
+            ),
+        ];
+        for (change, expected) in cases {
+            let mut facts = PartitionFacts {
+                end: 10,
+                quiet_ms: QUIET_MS,
+                ..Default::default()
+            };
+            let mut mirror = Mirror::default();
+            change(&mut mirror, &mut facts);
+            let found = blocker(&mirror, &facts, 10, false);
+            assert_eq!(found.is_some(), expected.is_some(), "{found:?}");
+            assert!(
+                found
+                    .zip(expected)
+                    .is_none_or(|(found, it)| found.contains(it)),
+                "{expected:?}"
+            );
+        }
+    }
 }

@@ -61,7 +61,7 @@ fn finished(topic: &MirroredTopic, done: &BTreeMap<PartitionId, PartitionFacts>)
             .collect();
     }
     mirror.promoted_term = facts[0].promotion.map_or(0, |it| it.0);
-    mirror.reversal = None;
+    (mirror.reversal, mirror.is_placeholder) = (None, false);
     mirror.set_phase(MirrorPhase::Promoted);
     mirror
 }

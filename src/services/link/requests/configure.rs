@@ -1,6 +1,7 @@
 //! Creates, changes, pauses and deletes links.
 
 use futures::future::try_join_all;
+use ottla_admin_client::links::view::Whom;
 use ottla_admin_client::links::{Outcome, Patterns, Settings};
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::ProducerId;
@@ -16,6 +17,7 @@ use crate::source::SourceTopics;
 use crate::sync::{acls, schemas, topics};
 
 const LINKS_MAX: usize = 16;
+const OFFSET_WAIT_SECONDS: u32 = 60;
 
 pub(super) fn with_settings(mut link: Link, settings: Settings) -> Result<Link> {
     link.set_schemas(match (settings.sync_schemas, link.schemas()) {
@@ -32,6 +34,14 @@ pub(super) fn with_settings(mut link: Link, settings: Settings) -> Result<Link> 
         syncs_offsets: settings.sync_offsets.unwrap_or(link.syncs_offsets),
         syncs_acls: settings.sync_acls.unwrap_or(link.syncs_acls),
         shares_schemas: settings.sync_schemas.unwrap_or(link.shares_schemas),
+        syncs_group_configs: settings
+            .sync_group_configs
+            .unwrap_or(link.syncs_group_configs),
+        syncs_quotas: settings.sync_quotas.unwrap_or(link.syncs_quotas),
+        expires_offsets: settings.expire_offsets.unwrap_or(link.expires_offsets),
+        offset_wait_seconds: settings
+            .offset_wait_seconds
+            .unwrap_or(link.offset_wait_seconds),
         ..link
     };
     for patterns in [&link.topics, &link.excluded, &link.groups] {
@@ -99,6 +109,7 @@ pub(super) async fn create(
         has_registry,
     } = probe(environment, &name).await?;
     settings.sync_schemas.get_or_insert(has_registry);
+    let is_current = environment.has_source_records();
     let defaults = Link {
         name,
         source_cluster: cluster_id,
@@ -106,6 +117,10 @@ pub(super) async fn create(
         syncs_configs: true,
         syncs_offsets: true,
         syncs_acls: true,
+        syncs_group_configs: is_current,
+        syncs_quotas: is_current,
+        expires_offsets: is_current,
+        offset_wait_seconds: if is_current { OFFSET_WAIT_SECONDS } else { 0 },
         ..Default::default()
     };
     let link = with_settings(defaults, settings)?;
@@ -133,9 +148,9 @@ pub(super) async fn create(
 /// Also returns whether any new topic matches, even one whose mirror cannot be created yet.
 async fn survey(environment: &Environment, link: &Link) -> Result<(Outcome, bool)> {
     let mut client = environment.connect(link).await?;
-    let source = SourceTopics::all(&mut client).await?;
+    let source = SourceTopics::all(environment, &mut client, Whom::All).await?;
     let new = topics::discover(environment, link, &mut client, &source).await?;
-    refuse_any(new.problems)?;
+    refuse_any(new.problems.into_values().collect())?;
     // These are only warnings, because the link keeps trying, and the cause may be temporary.
     let (names, problems) = topics::preview(environment, link, &new.topics);
     let mut outcome = Outcome {
@@ -149,6 +164,10 @@ async fn survey(environment: &Environment, link: &Link) -> Result<(Outcome, bool
         outcome
             .warnings
             .extend(acls::missing_users(environment, &acls));
+    }
+    if !environment.has_source_records() {
+        let why = "group configs and quotas are not synced, and one unavailable mirror holds back all group offsets: run `ottla cluster upgrade`, and then turn those settings on with `ottla link alter`";
+        outcome.warnings.push(why.to_owned());
     }
     if link.schemas() == SchemaSync::On {
         Box::pin(schemas::check(environment, link, false)).await?;

@@ -1,7 +1,6 @@
 //! What the requests share.
 
 use ottla_admin_client::links::{Outcome, Patterns};
-use ottla_protocol::error_code::ErrorCode;
 use ottla_state::links::{Link, LinkChange, MirrorPhase};
 use ottla_state::metadata::{ClusterMetadata, Record};
 
@@ -35,10 +34,10 @@ pub(super) fn check_all_match(patterns: &[String], names: &[String], what: &str)
     for pattern in patterns.chunks(1) {
         let one = Patterns::new(pattern).map_err(Error::invalid)?;
         if !names.iter().any(|it| one.matches(it)) {
-            return Err(Error::new(
-                ErrorCode::RESOURCE_NOT_FOUND,
-                format!("{what} that matches '{}'", pattern[0]),
-            ));
+            return Err(Error::not_found(format!(
+                "{what} that matches '{}'",
+                pattern[0]
+            )));
         }
     }
     Ok(())

@@ -7,7 +7,7 @@ use ottla_state::links::{Failover, Link, LinkChange, Mirror, MirrorPhase, Schema
 use ottla_state::metadata::Record;
 
 use super::decision::{Decision, check_count, select, set_link};
-use crate::environment::{Environment, MirroredTopic, find_link};
+use crate::environment::{Environment, MirroredTopic, find_link, selector};
 use crate::error::{Error, Result, abridged};
 use crate::handover::Step;
 use crate::handover::failover::Limits;
@@ -30,9 +30,16 @@ pub(super) async fn decide(
         )));
     }
     // The status is read first, so that a mirror that is created meanwhile is not overlooked.
-    let (status, mut without_mirror) = status::with_unmirrored(environment, &link).await;
+    let status = status::of(environment, &link).await;
     let wanted = Patterns::new(&options.topics).map_err(Error::invalid)?;
-    without_mirror.retain(|it| wanted.matches(it));
+    let without_mirror = {
+        let is_selected = selector(&link)?;
+        let missing = status.missing_topics();
+        missing
+            .filter(|it| wanted.matches(it) && is_selected(it))
+            .cloned()
+            .collect()
+    };
     let (selected, _) = select(environment, &link, &options.topics)?;
     // A demotion may wait for a transaction to time out, which must not delay the other topics.
     let (demoting, mut topics): (Vec<_>, Vec<_>) = selected

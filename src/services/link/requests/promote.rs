@@ -1,5 +1,6 @@
 //! Checks a promotion, and begins it.
 
+use ottla_admin_client::links::view::Whom;
 use ottla_admin_client::links::{Outcome, Patterns, PromoteOptions};
 use ottla_client::Client;
 use ottla_state::links::{Link, LinkChange, Mirror, MirrorPhase, SchemaSync};
@@ -45,10 +46,12 @@ pub(super) async fn decide(
     }
     topics.retain(|it| it.mirror.phase() == MirrorPhase::Mirroring);
     check_count(&topics)?;
+    let now = environment.now();
     for MirroredTopic { mirror, .. } in &mut topics {
         *mirror = Mirror {
             phase: MirrorPhase::Sealing.into(),
             cancellation: String::new(),
+            promoted_time: now,
             allows_live_consumers: options.live_consumers,
             allows_shared_producer_ids: options.restart_producers,
             allows_incomplete: options.accept_incomplete,
@@ -122,7 +125,14 @@ async fn find_blockers(
         acls::read(&mut client).await?;
     }
     let unmirrored = unmirrored(environment, link, &mut client, wanted).await?;
-    let checked = checks::run(environment, link, &mut client, mirrors, false).await?;
+    let checked = checks::run(
+        environment,
+        link,
+        &mut client,
+        mirrors,
+        checks::Stage::Request,
+    )
+    .await?;
     let upstream = SourceLinks::read(&mut client).await?;
     let chained = mirrors.iter().filter(|it| upstream.is_mirror(&it.name));
     let chained = chained
@@ -155,12 +165,12 @@ async fn unmirrored(
     client: &mut Client,
     wanted: &Patterns,
 ) -> Result<Vec<String>> {
-    let mut source = SourceTopics::all(client).await?;
-    source.0.retain(|name, _| wanted.matches(name));
+    let mut source = SourceTopics::all(environment, client, Whom::All).await?;
+    source.0.topics.retain(|name, _| wanted.matches(name));
     let new = topics::discover(environment, link, client, &source).await?;
     let missing = new
         .topics
         .iter()
         .map(|(name, ..)| format!("topic {name} has no mirror yet"));
-    Ok(new.problems.into_iter().chain(missing).collect())
+    Ok(new.problems.into_values().chain(missing).collect())
 }

@@ -2,9 +2,8 @@
 
 use ottla_admin_client::links::Outcome;
 use ottla_admin_client::links::topics::synced_configs;
-use ottla_protocol::error_code::ErrorCode;
+use ottla_admin_client::links::view::Whom;
 use ottla_state::links::{Link, Mirror, MirrorPhase, Reversal};
-use ottla_state::metadata::Record;
 
 use super::decision::{Decision, check_running};
 use crate::environment::{Environment, selector};
@@ -27,24 +26,20 @@ pub(super) async fn decide(
         .iter()
         .find(|name| mirrors.binary_search_by_key(name, |it| &it.name).is_err())
     {
-        return Err(Error::new(
-            ErrorCode::RESOURCE_NOT_FOUND,
-            format!("link {} has no unpromoted mirror {name}", link.name),
-        ));
+        return Err(Error::not_found(format!(
+            "link {} has no unpromoted mirror {name}",
+            link.name
+        )));
     }
     let mut client = environment.connect(&link).await?;
-    let source = SourceTopics::of(&mut client, &mirrors).await?;
+    let source = SourceTopics::of(environment, &mut client, &mirrors, Whom::All).await?;
     SourceLinks::read(&mut client)
         .await?
         .check_not_circular(environment, &names)?;
     let is_selected = selector(&link)?;
-    let lost = names.iter().filter(|name| {
-        !is_selected(name)
-            || source
-                .0
-                .get(*name)
-                .is_none_or(|it| it.error_code.is_error())
-    });
+    let lost = names
+        .iter()
+        .filter(|name| !is_selected(name) || source.listed(name).is_none());
     refuse_any(
         lost.map(|name| {
             format!("topic {name} could not be copied again: the source does not offer it, or the link no longer selects it")
@@ -54,7 +49,6 @@ pub(super) async fn decide(
 
     let mut groups = local_offsets::save(environment, &link, &mirrors).await?;
 
-    // One entry replaces the topics, because a client would create them automatically in between.
     let mut new = Vec::new();
     let unique = Vec::from_iter(mirrors.iter().map(|it| it.name.as_str()));
     let configs = synced_configs(&mut client, &unique).await?;
@@ -62,19 +56,9 @@ pub(super) async fn decide(
         let configs = configs[name]
             .as_ref()
             .map_err(|why| Error::refused(format!("topic {name}: {why}")))?;
-        let (mut topic, mirror) =
-            topics::new_mirror(environment, &link, name, &source.0[name], configs);
-        if let Some(old) = environment.read(|it| it.topic(name).cloned()) {
-            let replicas = old.partitions.iter().map(Vec::len).min();
-            topic.replication_factor = replicas.and_then(|it| it.try_into().ok()).unwrap_or(-1);
-            let is_local = |name: &String| {
-                !configs.contains_key(name) && !name.ends_with(".throttled.replicas")
-            };
-            let local = old.configs.iter().filter(|it| is_local(it.0));
-            topic
-                .configs
-                .extend(local.map(|(name, value)| (name.clone(), Some(value.clone()))));
-        }
+        let origin = &source.0.topics[name];
+        let (topic, mirror) =
+            topics::replacement(environment, &link, name, origin, &configs.values);
         // A failover before the first fetch must still skip the source's offsets and epochs.
         let reversal = earlier.mirror.reversal.clone().map(|it| Reversal {
             partitions: Vec::new(),
@@ -83,24 +67,12 @@ pub(super) async fn decide(
         });
         new.push((topic, mirror.map(|it| Mirror { reversal, ..it })));
     }
-    let creation = topics::creation(environment, new, true);
-
+    let outcome = Outcome {
+        topics: names,
+        ..Default::default()
+    };
     Ok((
-        Outcome {
-            topics: names,
-            ..Default::default()
-        },
-        Box::new(move |metadata| {
-            let (created, problems) = creation(metadata);
-            refuse_any(problems)?;
-            mirrors
-                .iter()
-                .map(|it| {
-                    it.check_unchanged(metadata)
-                        .map(|()| Record::TopicDeleted { topic: it.id })
-                })
-                .chain(created.into_iter().map(Ok))
-                .collect()
-        }),
+        outcome,
+        Box::new(topics::replacing(environment, mirrors, new)),
     ))
 }

@@ -1,193 +1,51 @@
-//! Decides to make writable topics mirrors: of their promoted copies, or of their old sources.
+//! Decides to make writable topics mirrors of their promoted copies in another cluster.
 
-use std::collections::BTreeMap;
-
+use ottla_admin_client::links::view::Whom;
 use ottla_admin_client::links::{
-    LinkStatus, MirrorState, MirrorStatus, Outcome, Patterns, Progress, Settings,
+    LinkStatus, MirrorState, MirrorStatus, Outcome, Patterns, Settings,
 };
-use ottla_base::ids::{PartitionId, ProducerId};
-use ottla_protocol::messages::metadata::MetadataResponseTopic;
-use ottla_state::links::{
-    Link, LinkChange, Mirror, MirrorPhase, Reversal, ReversedPartition, SchemaSync,
-};
-use ottla_state::metadata::{ClusterMetadata, Record};
+use ottla_base::ids::ProducerId;
+use ottla_state::links::{Link, MirrorPhase};
 
-use super::configure::{check_new, check_one_registry, probe, with_settings};
-use super::decision::{Decision, check_all_match, check_count, select, set_link};
-use crate::environment::{Environment, MirroredTopic, check_unchanged, selector};
-use crate::error::{Error, Result, abridged};
-use crate::handover::{PartitionFacts, Step};
-use crate::promotion::steps;
+use super::configure::{probe, with_settings};
+use super::decision::{Decision, check_all_match};
+use super::demotions::{Demotions, check_not_circular, resume_schemas};
+use crate::environment::{Environment, MirroredTopic};
+use crate::error::{Error, Result};
 use crate::source::SourceTopics;
 use crate::source_links::SourceLinks;
-use crate::status;
-use crate::sync::{acls, schemas};
+use crate::sync::acls;
 
-/// Bounds what a source reports about its offsets.
-const OFFSET_MAX: i64 = 1 << 46;
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    Demote,
+    /// It has been reversed already.
+    Done,
+    Blocked(&'static str),
+}
 
-/// Returns a topic, with an empty mirror if no link has created it.
-fn read_topic(metadata: &ClusterMetadata, name: &str) -> Option<MirroredTopic> {
-    let topic = metadata.topic(name)?;
-    let mirror = metadata
-        .links()
-        .mirror(topic.id)
-        .cloned()
-        .unwrap_or_default();
-    Some(MirroredTopic {
-        id: topic.id,
-        name: name.to_owned(),
-        partitions: topic.partitions.len(),
-        mirror,
+/// Judges a local topic by the metadata of both clusters. `is_listed` is whether the other one shows its
+/// copy to the link's user.
+fn judge(link: &str, topic: &MirroredTopic, copy: &MirrorStatus, is_listed: bool) -> Verdict {
+    let is_mirror = !topic.mirror.link.is_empty() && topic.mirror.phase() != MirrorPhase::Promoted;
+    Verdict::Blocked(if topic.mirror.link == link && topic.follows_source() {
+        return Verdict::Done;
+    } else if is_mirror {
+        "it is a mirror already"
+    } else if copy.progress.state != MirrorState::Promoted {
+        "its promotion in the other cluster is not complete"
+    } else if copy.source_topic_id != topic.id.to_string() {
+        "the other cluster's topic comes from an earlier one of this name; if that cluster is the active one, export and delete the topic here"
+    } else if !is_listed {
+        "the link's user may not Describe it in the other cluster"
+    } else {
+        return Verdict::Demote;
     })
 }
 
-struct Demotions<'a> {
-    environment: &'a Environment,
-    link: Link,
-    facts: BTreeMap<PartitionId, PartitionFacts>,
-    outcome: Outcome,
-    /// Each topic as it is, and the mirror that it becomes.
-    topics: Vec<(MirroredTopic, Mirror)>,
-}
-
-impl<'a> Demotions<'a> {
-    async fn inspect(
-        environment: &'a Environment,
-        link: Link,
-        topics: &[MirroredTopic],
-        outcome: Outcome,
-    ) -> Result<Self> {
-        check_count(topics)?;
-        let facts = steps::run(environment, &link, topics, &|_, _| Step::Inspect).await;
-        if let Some(topic) = topics
-            .iter()
-            .find(|it| it.partition_ids().any(|id| !facts.contains_key(&id)))
-        {
-            return Err(Error::unavailable(format!(
-                "a partition of topic {} has no leader in this cluster",
-                topic.name
-            )));
-        }
-        Ok(Self {
-            environment,
-            link,
-            facts,
-            outcome,
-            topics: Vec::new(),
-        })
-    }
-
-    fn block(&mut self, topic: &MirroredTopic, why: &str) {
-        self.outcome
-            .blockers
-            .push(format!("topic {}: {why}", topic.name));
-    }
-
-    /// `promoted` describes the promotion that separated the topic from `source`.
-    fn add(
-        &mut self,
-        topic: &MirroredTopic,
-        source: &MetadataResponseTopic,
-        promoted: &MirrorStatus,
-    ) {
-        let is_complete = |index| !promoted.is_incomplete && index < source.partitions.len();
-        let partitions = Vec::from_iter(topic.partition_ids().enumerate().map(|(index, id)| {
-            ReversedPartition {
-                shared_end: is_complete(index)
-                    .then(|| promoted.promoted_at.get(index).copied().unwrap_or(0)),
-                unmirrored_from: promoted
-                    .complete_until(index)
-                    .filter(|_| is_complete(index))
-                    .unwrap_or(0),
-                end: self.facts[&id].end,
-            }
-        }));
-        if partitions.iter().any(|it| it.shared_end < Some(it.end)) {
-            self.outcome.warnings.push(format!(
-                "topic {} has offsets that the source lacks, so it will be deleted here and copied again, after any records in them are exported",
-                topic.name
-            ));
-        }
-        let ends = promoted
-            .failover
-            .iter()
-            .map(|it| &it.gap_end)
-            .chain(&promoted.promoted_at);
-        let reversal = Reversal {
-            at: self.environment.now(),
-            separated_at: promoted.promoted_time_ms.max(0),
-            source_end: ends.max().map_or(0, |it| OFFSET_MAX.min(*it)),
-            source_epoch: source
-                .partitions
-                .iter()
-                .map(|it| it.leader_epoch)
-                .max()
-                .unwrap_or(0),
-            partitions,
-            groups: Vec::new(),
-        };
-        let mirror = Mirror {
-            link: self.link.name.clone(),
-            source_topic: source.topic_id.0.into(),
-            phase: MirrorPhase::Demoting.into(),
-            reversal: Some(reversal),
-            ..Default::default()
-        };
-        self.topics.push((topic.clone(), mirror));
-    }
-
-    /// `before` is the link as it is, and `used` a producer id of the source.
-    fn decide(self, before: Option<Link>, used: ProducerId) -> Result<(Outcome, Decision)> {
-        let Self {
-            mut link,
-            mut outcome,
-            topics,
-            ..
-        } = self;
-        link.is_paused = false;
-        outcome.source_cluster.clone_from(&link.source_cluster);
-        link.retired.retain(|it| !outcome.topics.contains(it));
-        {
-            let is_selected = selector(&link)?;
-            let others = topics.iter().filter(|it| !is_selected(&it.0.name));
-            outcome.blockers.extend(others.map(|it| {
-                format!(
-                    "the link does not select topic {}; name it with --topics, or use `ottla link alter`",
-                    it.0.name
-                )
-            }));
-        }
-        (outcome.blockers, outcome.warnings) =
-            (abridged(outcome.blockers), abridged(outcome.warnings));
-        Ok((
-            outcome,
-            Box::new(move |metadata| {
-                match &before {
-                    Some(before) => check_unchanged(metadata, before)?,
-                    None => check_new(metadata, &link.name)?,
-                }
-                check_one_registry(metadata, &link)?;
-                let mut records = Vec::from_iter(metadata.decide_producer_ids_above(used));
-                records.push(set_link(&link));
-                for (topic, mirror) in &topics {
-                    if read_topic(metadata, &topic.name).as_ref() != Some(topic) {
-                        return Err(Error::unavailable(format!(
-                            "topic {} has changed meanwhile; try again",
-                            topic.name
-                        )));
-                    }
-                    // Each earlier attempt took an entry, also if its link has been deleted.
-                    let mirror = Mirror {
-                        attempt: metadata.version().0 + 1,
-                        ..mirror.clone()
-                    };
-                    records.push(Record::Link(LinkChange::Mirror(topic.id, mirror.into())));
-                }
-                Ok(records)
-            }),
-        ))
-    }
+/// Returns whether this cluster's topic, promoted in `term` if at all, is newer than the other's.
+fn is_active_here(term: Option<u64>, copy: &MirrorStatus) -> bool {
+    term.is_some_and(|it| it >= copy.promoted_epoch)
 }
 
 /// Returns the link with the topics of the source's link `forward`, and its settings if it is new.
@@ -225,22 +83,7 @@ fn reversed_link(
     )
 }
 
-fn check_not_circular(
-    environment: &Environment,
-    link: &Link,
-    links: &SourceLinks,
-    wanted: &Patterns,
-) -> Result<()> {
-    let mirrors = environment.mirrors(&link.name, |it| {
-        it.follows_source() && wanted.matches(&it.name)
-    });
-    links.check_not_circular(
-        environment,
-        &Vec::from_iter(mirrors.into_iter().map(|it| it.name)),
-    )
-}
-
-pub(super) async fn reverse(
+pub(super) async fn decide(
     environment: &Environment,
     name: String,
     before: Option<Link>,
@@ -257,7 +100,7 @@ pub(super) async fn reverse(
     });
     let mut client = environment.connect(&link).await?;
     // Read first, so that a topic that is re-created meanwhile has no promoted mirror.
-    let source = SourceTopics::all(&mut client).await?;
+    let source = SourceTopics::all(environment, &mut client, Whom::All).await?;
     let links = SourceLinks::read(&mut client).await?;
     check_not_circular(environment, &link, &links, &wanted)?;
     let is_wanted = |it: &&MirrorStatus| {
@@ -281,6 +124,10 @@ pub(super) async fn reverse(
     };
 
     let mut link = reversed_link(link, before.is_none(), forward, &patterns)?;
+    if !environment.has_source_records() {
+        (link.syncs_group_configs, link.syncs_quotas) = (false, false);
+        (link.expires_offsets, link.offset_wait_seconds) = (false, 0);
+    }
     let mut outcome = Outcome {
         topics: copies.iter().map(|it| it.1.topic.clone()).collect(),
         ..Default::default()
@@ -293,34 +140,20 @@ pub(super) async fn reverse(
     let (mut topics, mut promoted) = (Vec::new(), Vec::new());
     for (_, copy) in &copies {
         // The link copies a missing topic like any new one.
-        let Some(topic) = environment.read(|it| read_topic(it, &copy.topic)) else {
+        let Some(topic) = environment.read(|it| MirroredTopic::read_any(it, &copy.topic)) else {
             continue;
         };
-        let why = match source
-            .0
-            .get(&topic.name)
-            .filter(|it| !it.error_code.is_error())
-        {
-            _ if topic.mirror.link == link.name && topic.follows_source() => continue,
-            _ if environment.read(|it| it.links().unpromoted(topic.id).is_some()) => {
-                "it is a mirror already"
-            }
-            _ if copy.progress.state != MirrorState::Promoted => {
-                "its promotion in the other cluster is not complete"
-            }
-            _ if copy.source_topic_id != topic.id.to_string() => {
-                "the other cluster's topic comes from an earlier one of this name; if that cluster is the active one, export and delete the topic here"
-            }
-            None => "the link's user may not Describe it in the other cluster",
-            Some(origin) => {
+        let origin = source.listed(&topic.name);
+        match judge(&link.name, &topic, copy, origin.is_some()) {
+            Verdict::Done => {}
+            Verdict::Blocked(why) => outcome
+                .blockers
+                .push(format!("topic {}: {why}", copy.topic)),
+            Verdict::Demote => {
                 topics.push(topic);
-                promoted.push((origin, *copy));
-                continue;
+                promoted.push((origin.expect("it is listed"), *copy));
             }
-        };
-        outcome
-            .blockers
-            .push(format!("topic {}: {why}", copy.topic));
+        }
     }
 
     let remaining = forward
@@ -350,7 +183,7 @@ pub(super) async fn reverse(
             .partition_ids()
             .next()
             .and_then(|id| demotions.facts[&id].promotion);
-        match ours.is_some_and(|(term, _)| term >= copy.promoted_epoch) {
+        match is_active_here(ours.map(|(term, _)| term), copy) {
             true => demotions.block(
                 topic,
                 "it was promoted here more recently, so this cluster is the active one; run this command in the other cluster",
@@ -361,101 +194,62 @@ pub(super) async fn reverse(
     demotions.decide(before, ProducerId(forward.first_producer_id))
 }
 
-async fn resume_schemas(
-    environment: &Environment,
-    link: &mut Link,
-    has_registry: bool,
-    outcome: &mut Outcome,
-) -> Result<()> {
-    if has_registry && !link.shares_schemas {
-        let warning = "schemas are not synced, because --sync-schemas was false";
-        outcome
-            .warnings
-            .extend((link.schemas() == SchemaSync::Off).then(|| warning.to_owned()));
-        return Ok(());
-    }
-    if has_registry {
-        let ids = Box::pin(schemas::check(environment, link, true)).await?;
-        link.set_schemas(SchemaSync::On);
-        let ids = abridged(ids.iter().map(ToString::to_string).collect()).join(", ");
-        outcome.warnings.extend(
-            (!ids.is_empty()).then(|| {
-                format!("the other cluster lacks the schema ids {ids}, so it cannot decode exported records that have them")
-            }),
-        );
-        return Ok(());
-    }
-    if environment.read(|it| it.schemas().contexts().next().is_some()) {
-        outcome.warnings.push(format!(
-            "schemas are not synced, because {}.properties has no schema.registry.url",
-            link.name
-        ));
-    }
-    Ok(())
-}
+#[cfg(test)]
+mod tests {
+    use MirrorPhase::{Demoting, Mirroring, Promoted, Promoting};
+    use ottla_admin_client::links::Progress;
+    use ottla_base::ids::TopicId;
+    use ottla_state::links::Mirror;
 
-pub(super) async fn roll_back(
-    environment: &Environment,
-    before: Link,
-    patterns: Vec<String>,
-) -> Result<(Outcome, Decision)> {
-    let (mut topics, _) = select(environment, &before, &patterns)?;
-    topics.retain(|it| !it.follows_source() || it.mirror.reversal.is_some());
-    let mut outcome = Outcome {
-        topics: topics.iter().map(|it| it.name.clone()).collect(),
-        ..Default::default()
-    };
-    check_all_match(
-        &patterns,
-        &outcome.topics,
-        &format!("link {} has no promoted topic", before.name),
-    )?;
-    topics.retain(|it| !it.follows_source());
+    use super::*;
 
-    let (mut link, mut client) = (before.clone(), environment.connect(&before).await?);
-    let (source, links) = (
-        SourceTopics::of(&mut client, &topics).await?,
-        SourceLinks::read(&mut client).await?,
-    );
-    check_not_circular(
-        environment,
-        &link,
-        &links,
-        &Patterns::new(&patterns).map_err(Error::invalid)?,
-    )?;
-    let writable = environment.mirrors(&link.name, |it| !it.follows_source());
-    if !topics.is_empty() && writable.len() == topics.len() {
-        let has_registry = probe(environment, &link.name).await?.has_registry;
-        resume_schemas(environment, &mut link, has_registry, &mut outcome).await?;
-    }
-    let mut demotions = Demotions::inspect(environment, link, &topics, outcome).await?;
-    for topic in &topics {
-        let is_written = topic
-            .partition_ids()
-            .map(|id| &demotions.facts[&id])
-            .any(|it| it.end != it.promotion.map_or(0, |it| it.1));
-        match source.origin_of(topic) {
-            _ if topic.mirror.phase() != MirrorPhase::Promoted => {
-                demotions.block(topic, "its promotion is not complete")
-            }
-            _ if links.is_mirror(&topic.name) => demotions.block(
-                topic,
-                "its source is now a mirror; promote it there instead",
-            ),
-            _ if is_written => demotions.block(
-                topic,
-                "records have been written here since its promotion; use `ottla link reverse` in the source, or export the topic if that is not Ottla",
-            ),
-            Err(fault) => demotions.block(
-                topic,
-                &format!("its source is not usable ({})", fault.state.name()),
-            ),
-            Ok(origin) => demotions.add(
-                topic,
-                origin,
-                &status::of_mirror(&before, topic.clone(), Progress::default()),
-            ),
+    fn copy(state: MirrorState, of: u8) -> MirrorStatus {
+        MirrorStatus {
+            progress: Progress {
+                state,
+                ..Default::default()
+            },
+            source_topic_id: TopicId([of; 16]).to_string(),
+            promoted_epoch: 7,
+            ..Default::default()
         }
     }
-    demotions.decide(Some(before), ProducerId(0))
+
+    #[test]
+    fn only_the_origin_of_a_completely_promoted_copy_is_demoted() {
+        let (done, early) = (MirrorState::Promoted, MirrorState::Promoting);
+        for ((link, phase), copy, is_listed, expected) in [
+            (("", Mirroring), copy(done, 1), true, "Demote"),
+            (("back", Promoted), copy(done, 1), true, "Demote"),
+            (("back", Demoting), copy(done, 1), true, "Done"),
+            (("back", Promoting), copy(done, 1), true, "a mirror already"),
+            (
+                ("other", Mirroring),
+                copy(done, 1),
+                true,
+                "a mirror already",
+            ),
+            (("", Mirroring), copy(early, 1), true, "not complete"),
+            (("", Mirroring), copy(done, 2), true, "an earlier one"),
+            (("", Mirroring), copy(done, 1), false, "may not Describe"),
+        ] {
+            let topic = MirroredTopic {
+                id: TopicId([1; 16]),
+                name: String::new(),
+                partitions: 1,
+                mirror: Mirror {
+                    link: link.to_owned(),
+                    phase: phase.into(),
+                    ..Default::default()
+                },
+            };
+            let verdict = format!("{:?}", judge("back", &topic, &copy, is_listed));
+            assert!(verdict.contains(expected), "{link}, {phase:?}: {verdict}");
+        }
+        let is_active = |term| is_active_here(term, &copy(done, 1));
+        assert_eq!(
+            [None, Some(6), Some(7)].map(is_active),
+            [false, false, true]
+        );
+    }
 }

@@ -132,6 +132,8 @@ pub(crate) async fn sync(
     link: &Link,
     client: &mut Client,
 ) -> Result<Vec<String>> {
+    let runtime = environment.runtime(&link.name);
+    let _alone = runtime.acl_sync.lock().await;
     let (source, mut warnings) = read(client).await?;
     // With a copy in each direction, a revoked ACL would come back.
     let (links, mirrors) = (

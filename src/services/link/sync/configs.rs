@@ -1,6 +1,9 @@
 //! Keeps the effective configs of mirrors equal to the source's.
 
+use std::collections::BTreeSet;
+
 use ottla_admin_client::links::topics::synced_configs;
+use ottla_admin_client::links::view::Whom;
 use ottla_client::Client;
 use ottla_state::links::{Link, LinkChange, Mirror};
 use ottla_state::metadata::configs::ConfigOp;
@@ -8,7 +11,7 @@ use ottla_state::metadata::{ClusterMetadata, Record, Resource};
 use ottla_state::topic_config::{self, Values, synonyms};
 
 use crate::environment::{Environment, MirroredTopic, check_unchanged};
-use crate::error::{Result, refuse_any};
+use crate::error::{Error, Result, fail_with_any};
 use crate::source::SourceTopics;
 
 pub(crate) const OVERCOMPACTED: &str = "the source stopped compacting before the mirror did, so records may be missing; use `ottla link resync`, or promote with --accept-incomplete if `ottla link verify` passes";
@@ -45,23 +48,26 @@ pub(crate) async fn sync(
     let names = Vec::from_iter(topics.iter().map(|it| it.name.as_str()));
     let configs = synced_configs(client, &names).await?;
     // Read afterward, so that the configs cannot be those of a re-created topic.
-    let source = SourceTopics::of(client, topics).await?;
+    let source = SourceTopics::of(environment, client, topics, Whom::Any).await?;
 
-    let mut problems = Vec::new();
+    let (mut errors, mut omitted) = (Vec::new(), BTreeSet::new());
     for topic in topics.iter().filter(|it| source.origin_of(it).is_ok()) {
         let outcome = match &configs[&topic.name] {
-            Ok(wanted) => apply(environment, link, topic, wanted)
-                .await
-                .map_err(|it| it.message),
-            Err(why) => Err(why.clone()),
+            Ok(wanted) => {
+                omitted.extend(&wanted.omitted);
+                apply(environment, link, topic, &wanted.values).await
+            }
+            Err(why) => Err(Error::refused(why)),
         };
-        problems.extend(
-            outcome
-                .err()
-                .map(|why| format!("topic {}: {why}", topic.name)),
-        );
+        if let Err(mut error) = outcome {
+            error.message = format!("topic {}: {}", topic.name, error.message);
+            errors.push(error);
+        }
     }
-    refuse_any(problems).map(|()| Vec::new())
+    let warnings = omitted.into_iter().map(|(name, value)| {
+        format!("Ottla has no equivalent of the source's {name}={value}, so mirrors keep their own")
+    });
+    fail_with_any(errors).map(|()| warnings.collect())
 }
 
 async fn apply(
@@ -71,11 +77,15 @@ async fn apply(
     wanted: &Values,
 ) -> Result<()> {
     environment
-        .commit(&|metadata| {
+        .commit_if_needed(&|metadata| {
             check_unchanged(metadata, link)?;
             let present = metadata
                 .links()
                 .unpromoted(topic.id)
+                // A promotion that has begun since syncs the configs itself.
+                .filter(|it| {
+                    (it.phase(), it.attempt) == (topic.mirror.phase(), topic.mirror.attempt)
+                })
                 .and(metadata.topic_by_id(topic.id));
             let changes = present
                 .into_iter()

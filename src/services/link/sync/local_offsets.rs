@@ -7,10 +7,10 @@ use ottla_base::ids::PartitionId;
 use ottla_state::links::{EarlierGroup, Link};
 use ottla_state::metadata::names::OFFSETS_TOPIC;
 
-use super::offsets::{SourceGroup, commit, local, local_at};
+use super::offsets::{commit, local, local_at};
 use crate::environment::{Environment, MirroredTopic};
 use crate::error::Result;
-use crate::groups::GroupOffset;
+use crate::groups::{GroupOffset, SourceGroup};
 
 /// Raises synced offsets to their partitions' log start offsets. A lower one would be reset, by
 /// default to the end.

@@ -1,152 +1,26 @@
-//! Copies the offsets of the source's groups.
+//! Reads and commits the offsets of this cluster's groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin_client::group_offsets::commits_stable_in;
-use ottla_admin_client::groups::available_groups;
-use ottla_admin_client::links::Patterns;
-use ottla_base::ids::PartitionId;
-use ottla_client::{Client, ClientError};
-use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::DescribeShareGroupOffsetsRequest;
-use ottla_protocol::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
+use futures::future::{join_all, try_join_all};
+use ottla_base::ids::{BrokerId, PartitionId};
 use ottla_server::configs::{COORDINATOR_PARTITIONS, COORDINATOR_TOPIC_CONFIGS};
 use ottla_state::links::Link;
 use ottla_state::metadata::names::OFFSETS_TOPIC;
 
 use super::topics;
 use crate::environment::{Environment, MirroredTopic};
-use crate::error::{Error, Result, refuse_any};
-use crate::groups::{GroupOffset, GroupOffsets, coordinator_of, unavailable};
+use crate::error::{Error, Result, fail_with_any, refuse_any};
+use crate::groups::{GroupOffsets, SourceGroup, coordinator_of, unavailable};
 use crate::peers::{self, PeerRequest};
 
 /// These bound the size of a coordinator's batch and of a call.
 const OFFSETS_PER_COMMIT: usize = 500;
-const COMMITS_PER_CALL: usize = 16;
-const METADATA_BYTES_MAX: usize = 4096;
-
-/// A group at the source.
-pub(crate) struct SourceGroup {
-    pub(crate) offsets: GroupOffsets,
-    /// `None` if the source does not list the states of groups.
-    pub(crate) has_members: Option<bool>,
-}
-
-impl SourceGroup {
-    pub(super) fn at_least(group: String, is_share_group: bool, offsets: Vec<GroupOffset>) -> Self {
-        Self {
-            offsets: GroupOffsets {
-                group,
-                is_share_group,
-                is_minimum: true,
-                committed_before: None,
-                offsets,
-            },
-            has_members: None,
-        }
-    }
-}
-
-/// Returns the selected groups that have offsets in `topics`.
-pub(crate) async fn read(
-    environment: &Environment,
-    link: &Link,
-    client: &mut Client,
-    topics: &[MirroredTopic],
-    is_final: bool,
-) -> Result<Vec<SourceGroup>> {
-    let coordinators = client.metadata(Some(&[OFFSETS_TOPIC]), false).await?.topics;
-    if is_final
-        && coordinators
-            .iter()
-            .flat_map(|it| &it.partitions)
-            .any(|it| it.leader_id < 0)
-    {
-        return Err(Error::unavailable(
-            "a group coordinator of the source is offline",
-        ));
-    }
-    let wanted = Patterns::new(&link.groups).map_err(Error::invalid)?;
-    // A listing omits deleted groups, but also those whose coordinator is offline.
-    let mut synced = if is_final {
-        local(environment, link, topics, true).await?
-    } else {
-        BTreeMap::new()
-    };
-    let mut listed = BTreeMap::from_iter(synced.keys().map(|it| (it.clone(), (false, None))));
-    for group in available_groups(client).await? {
-        let has_members = (!group.group_state.is_empty())
-            .then(|| !["Empty", "Dead"].contains(&&*group.group_state));
-        listed.insert(
-            group.group_id.to_string(),
-            (group.group_type.eq_ignore_ascii_case("share"), has_members),
-        );
-    }
-    listed.retain(|group, _| wanted.matches(group));
-
-    // A transaction's offsets may be pending although its records are committed.
-    client.set_reads_committed(is_final);
-    let (counts, mut groups) = (
-        BTreeMap::from_iter(topics.iter().map(|it| (it.name.as_str(), it.partitions))),
-        Vec::new(),
-    );
-    for (group, (is_share_group, has_members)) in listed {
-        let mut offsets = match offsets_of(client, &group, is_share_group, &|it| {
-            counts.contains_key(it)
-        })
-        .await
-        {
-            Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => Vec::new(),
-            Err(error) if error.code() == Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => {
-                return Err(Error::refused(format!(
-                    "the source denies access to group {group}: allow the link's user to Describe it, or narrow --groups"
-                )));
-            }
-            offsets => offsets?,
-        };
-        let mut deleted = synced
-            .remove(&group)
-            .filter(|_| !is_share_group)
-            .unwrap_or_default();
-        offsets
-            .iter()
-            .for_each(|it| _ = deleted.remove(&(it.topic.clone(), it.partition)));
-        offsets.extend(deleted.into_keys().map(|(topic, partition)| GroupOffset {
-            topic,
-            partition,
-            offset: -1,
-            metadata: String::new(),
-        }));
-        offsets.retain(|it| {
-            usize::try_from(it.partition)
-                .is_ok_and(|index| counts.get(&*it.topic).is_some_and(|count| index < *count))
-        });
-        if offsets
-            .iter()
-            .any(|it| it.metadata.len() + group.len() > 2 * METADATA_BYTES_MAX)
-        {
-            return Err(Error::refused(format!(
-                "the name or the offset metadata of group {group} is too large: narrow --groups"
-            )));
-        }
-        if !offsets.is_empty() {
-            groups.push(SourceGroup {
-                offsets: GroupOffsets {
-                    group,
-                    is_share_group,
-                    is_minimum: false,
-                    committed_before: None,
-                    offsets,
-                },
-                has_members,
-            });
-        }
-    }
-    Ok(groups)
-}
+const OFFSETS_PER_CALL: usize = 8_000;
+const COMMITS_PER_CALL: usize = 256;
 
 /// Offsets by group, topic and partition.
-type LocalOffsets = BTreeMap<String, BTreeMap<(String, i32), i64>>;
+pub(super) type LocalOffsets = BTreeMap<String, BTreeMap<(String, i32), i64>>;
 
 /// Returns the offsets that this cluster's groups have in `topics`.
 pub(super) async fn local(
@@ -155,11 +29,10 @@ pub(super) async fn local(
     topics: &[MirroredTopic],
     only_synced: bool,
 ) -> Result<LocalOffsets> {
-    let mut groups = LocalOffsets::new();
-    for id in environment.read(|it| it.coordinators(OFFSETS_TOPIC)) {
-        groups.extend(local_at(environment, link, id, topics, only_synced).await?);
-    }
-    Ok(groups)
+    let coordinators = environment.read(|it| it.coordinators(OFFSETS_TOPIC));
+    let read = |id| local_at(environment, link, id, topics, only_synced);
+    let all = try_join_all(coordinators.into_iter().map(read)).await?;
+    Ok(all.into_iter().flatten().collect())
 }
 
 /// Like [`local`], but for the groups of one coordinator.
@@ -191,56 +64,6 @@ pub(super) async fn local_at(
             .insert((topic, partition), offset);
     }
     Ok(groups)
-}
-
-async fn offsets_of(
-    client: &mut Client,
-    group: &str,
-    is_share_group: bool,
-    is_wanted: &(dyn Fn(&str) -> bool + Sync),
-) -> Result<Vec<GroupOffset>, ClientError> {
-    if !is_share_group {
-        let all = commits_stable_in(client, group, is_wanted)
-            .await?
-            .into_iter();
-        return Ok(all
-            .map(|((topic, partition), (offset, metadata))| GroupOffset {
-                topic,
-                partition,
-                offset,
-                metadata,
-            })
-            .collect());
-    }
-    let groups = vec![DescribeShareGroupOffsetsRequestGroup {
-        group_id: group.into(),
-        topics: None,
-    }];
-    let (coordinator, what, mut offsets) = (
-        client.coordinator(group).await?,
-        format!("describing share group {group}"),
-        Vec::new(),
-    );
-    for group in client
-        .call_broker(coordinator, &DescribeShareGroupOffsetsRequest { groups })
-        .await?
-        .groups
-    {
-        ClientError::check(&what, group.error_code, group.error_message.as_deref())?;
-        for topic in group.topics {
-            for it in topic.partitions {
-                ClientError::check(&what, it.error_code, it.error_message.as_deref())?;
-                offsets.push(GroupOffset {
-                    topic: topic.topic_name.to_string(),
-                    partition: it.partition_index,
-                    offset: it.start_offset,
-                    metadata: String::new(),
-                });
-            }
-        }
-    }
-    offsets.retain(|it| it.offset >= 0);
-    Ok(offsets)
 }
 
 /// The groups and topics that do not get the source's offsets, because the group is in use here.
@@ -275,7 +98,7 @@ impl Skipped {
     }
 }
 
-/// Commits the offsets in this cluster.
+/// Commits the offsets in this cluster. A coordinator that fails delays no other.
 pub(crate) async fn commit(
     environment: &Environment,
     link: &Link,
@@ -305,13 +128,13 @@ pub(crate) async fn commit(
             .await;
     }
 
-    let mut brokers = BTreeMap::<_, Vec<_>>::new();
+    let (mut brokers, mut errors) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
     for all in groups.iter().map(|it| &it.offsets) {
         let GroupOffsets { group, offsets, .. } = all;
-        let (broker, _) = context
-            .node
-            .leader(coordinator_of(environment, group)?)
-            .ok_or_else(|| unavailable(group))?;
+        let Some((broker, _)) = context.node.leader(coordinator_of(environment, group)?) else {
+            errors.push(unavailable(group));
+            continue;
+        };
         let parts = offsets.chunks(OFFSETS_PER_COMMIT).map(|it| GroupOffsets {
             group: group.clone(),
             offsets: it.to_vec(),
@@ -319,22 +142,43 @@ pub(crate) async fn commit(
         });
         brokers.entry(broker).or_default().extend(parts);
     }
-    for (broker, commits) in brokers {
-        for commits in commits.chunks(COMMITS_PER_CALL) {
-            let skipped: Vec<Vec<String>> = peers::call(
-                environment,
-                broker,
-                &link.name,
-                PeerRequest::Offsets {
-                    groups: commits.to_vec(),
-                    dry_run,
-                },
-            )
-            .await?;
-            for (GroupOffsets { group, .. }, topics) in commits.iter().zip(skipped) {
-                all.0
-                    .extend(topics.into_iter().map(|it| (group.clone(), it)));
-            }
+    let commit = |(broker, commits)| commit_at(environment, link, broker, commits, dry_run);
+    for outcome in join_all(brokers.into_iter().map(commit)).await {
+        match outcome {
+            Ok(skipped) => all.0.extend(skipped.0),
+            Err(error) => errors.push(error),
+        }
+    }
+    fail_with_any(errors).map(|()| all)
+}
+
+async fn commit_at(
+    environment: &Environment,
+    link: &Link,
+    broker: BrokerId,
+    mut commits: Vec<GroupOffsets>,
+    dry_run: bool,
+) -> Result<Skipped> {
+    let mut all = Skipped::default();
+    while !commits.is_empty() {
+        let mut offsets = 0;
+        let fits = |it: &&GroupOffsets| {
+            offsets += it.offsets.len();
+            offsets <= OFFSETS_PER_CALL
+        };
+        let count = commits
+            .iter()
+            .rev()
+            .take(COMMITS_PER_CALL)
+            .take_while(fits)
+            .count();
+        let groups = commits.split_off(commits.len() - count);
+        let names = Vec::from_iter(groups.iter().map(|it| it.group.clone()));
+        let request = PeerRequest::Offsets { groups, dry_run };
+        let skipped: Vec<Vec<String>> =
+            peers::call(environment, broker, &link.name, request).await?;
+        for (group, topics) in names.into_iter().zip(skipped) {
+            (all.0).extend(topics.into_iter().map(|it| (group.clone(), it)));
         }
     }
     Ok(all)

@@ -1,5 +1,6 @@
 //! Creates mirrors for the source's topics, and adds their new partitions.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_admin_client::impact::counted;
@@ -21,23 +22,24 @@ use crate::environment::{Environment, MirroredTopic, SOURCE_TIMEOUT, check_uncha
 use crate::error::{Error, Result, refuse_any};
 use crate::source::SourceTopics;
 use crate::source_links::SourceLinks;
+use crate::source_records::{self, Listed};
 use crate::status;
 
 const TOPICS_PER_ENTRY: usize = 100;
 /// New partitions hold their elections in waves of this size, so that none times out behind others.
 const PARTITIONS_PER_ENTRY: usize = 500;
 const ELECTIONS_TIMEOUT: Duration = Duration::from_secs(60);
-/// Further waves wait for the next round, so that the other syncs and promotions continue.
+/// Further waves wait for the next round, so that existing mirrors still get their new partitions.
 const WAVES_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// The source's topics that a link selects and has no mirror of.
 #[derive(Default)]
 pub(crate) struct NewMirrors<'a> {
     pub(crate) topics: Vec<(&'a str, &'a MetadataResponseTopic, Values)>,
-    /// Why others cannot be mirrored.
-    pub(crate) problems: Vec<String>,
-    /// The names of both kinds.
-    unmirrored: Vec<String>,
+    /// Why others cannot be mirrored, by name.
+    pub(crate) problems: BTreeMap<String, String>,
+    /// All that it selects, except the source's mirrors of this cluster's topics.
+    selected: BTreeMap<String, TopicId>,
 }
 
 pub(crate) async fn discover<'a>(
@@ -48,7 +50,7 @@ pub(crate) async fn discover<'a>(
 ) -> Result<NewMirrors<'a>> {
     let (is_selected, mut new, mut names) = (selector(link)?, NewMirrors::default(), Vec::new());
     let mut candidates = Vec::new();
-    for (name, topic) in &source.0 {
+    for (name, topic) in &source.0.topics {
         if topic.is_internal
             || topic.error_code.is_error()
             || topic.partitions.is_empty()
@@ -56,6 +58,7 @@ pub(crate) async fn discover<'a>(
         {
             continue;
         }
+        new.selected.insert(name.clone(), topic.topic_id);
         let is_ours = environment.read(|it| is_mirror_of(it, link, name));
         candidates.extend((is_ours != Some(true)).then_some((name, is_ours.is_some())));
     }
@@ -70,29 +73,37 @@ pub(crate) async fn discover<'a>(
             .any(|(_, it)| it.phase() == MirrorPhase::Promoted || it.reversal.is_some())
     });
     for (name, exists) in candidates {
-        match links.copy_of(environment, name) {
-            Some(_) if links.is_mirror(name) => continue,
-            _ if !exists => names.push(name.as_str()),
-            Some(_) => new.problems.push(format!(
+        let problem = match links.copy_of(environment, name) {
+            Some(_) if links.is_mirror(name) => {
+                new.selected.remove(name);
+                continue;
+            }
+            _ if !exists => {
+                names.push(name.as_str());
+                continue;
+            }
+            Some(_) => format!(
                 "topic {name} was promoted at the source, and is still writable here: run `ottla link reverse {}`",
                 link.name
-            )),
-            None if has_switched => new.problems.push(format!(
+            ),
+            None if has_switched => format!(
                 "topic {name} already exists in both clusters, each with its own records: export it in the cluster that is not in use, and delete it there"
-            )),
-            None => new.problems.push(format!(
+            ),
+            None => format!(
                 "topic {name} already exists in this cluster: stop its clients, export what you need and delete it here, or leave it out with --exclude"
-            )),
-        }
-        new.unmirrored.push(name.as_str().to_owned());
+            ),
+        };
+        new.problems.insert(name.clone(), problem);
     }
     let mut configs = synced_configs(client, &names).await?;
     for name in names {
         match configs.remove(name).expect("every topic has a result") {
-            Ok(values) => new.topics.push((name, &source.0[name], values)),
-            Err(why) => new.problems.push(format!(
-                "topic {name}: {why}: allow the link's user to DescribeConfigs"
-            )),
+            Ok(it) => new.topics.push((name, &source.0.topics[name], it.values)),
+            Err(why) => {
+                _ = new
+                    .problems
+                    .insert(name.to_owned(), format!("topic {name}: {why}"))
+            }
         }
     }
     Ok(new)
@@ -154,14 +165,25 @@ pub(crate) async fn sync(
     environment: &Environment,
     link: &Link,
     client: &mut Client,
+    source: &SourceTopics,
 ) -> Result<Vec<String>> {
-    let source = SourceTopics::all(client).await?;
     let NewMirrors {
         topics,
-        mut problems,
-        unmirrored,
-    } = discover(environment, link, client, &source).await?;
-    *environment.runtime(&link.name).unmirrored.lock() = Some((Instant::now(), unmirrored));
+        problems,
+        selected,
+    } = discover(environment, link, client, source).await?;
+    if !environment.has_source_records() {
+        let new = topics.iter().map(|(name, ..)| (*name).to_owned());
+        let unmirrored = problems.keys().cloned().chain(new).collect();
+        *environment.runtime(&link.name).unmirrored.lock() = Some((Instant::now(), unmirrored));
+    }
+    let listing = selected.into_iter().map(|(name, id)| {
+        let cause = problems.get(&name).cloned();
+        (name, Listed { id, cause })
+    });
+    source_records::store_listing(environment, link, &listing.collect()).await?;
+    let mut problems = Vec::from_iter(problems.into_values());
+
     // A mirror must not be readable before its DENY ACLs are here.
     if link.syncs_acls && !topics.is_empty() {
         super::acls::sync(environment, link, client).await?;
@@ -185,9 +207,9 @@ pub(crate) async fn sync(
     }
     problems.extend(create(environment, link, entry).await?);
 
-    for mirror in environment.mirrors(&link.name, |it| it.mirror.phase() == MirrorPhase::Mirroring)
-    {
+    for mirror in environment.mirrors_in(&link.name, MirrorPhase::Mirroring) {
         if let Ok(topic) = source.origin_of(&mirror)
+            && !mirror.mirror.is_placeholder
             && topic.partitions.len() > mirror.partitions
             && let Err(why) = grow(environment, &mirror, topic.partitions.len()).await
         {
@@ -197,9 +219,13 @@ pub(crate) async fn sync(
             ));
         }
     }
-    let retired = link.retired.iter().filter(|it| source.0.contains_key(*it));
-    let warnings = retired
-        .map(|it| format!("topic {it} was deleted here after its promotion, so its source is neither mirrored nor watched"));
+    let retired = link
+        .retired
+        .iter()
+        .filter(|it| source.0.topics.contains_key(*it));
+    let warnings = retired.map(|it| {
+        format!("topic {it} was deleted here after its promotion, so it is not mirrored again")
+    });
     let later = (left > 0).then(|| format!("{} yet to be created", counted(left, "mirror")));
     refuse_any(problems).map(|()| warnings.chain(later).collect())
 }
@@ -222,7 +248,7 @@ async fn await_first_fetches(environment: &Environment, link: &Link, ids: &[Topi
     }
 }
 
-pub(crate) fn new_mirror(
+fn new_mirror(
     environment: &Environment,
     link: &Link,
     name: &str,
@@ -238,6 +264,46 @@ pub(crate) fn new_mirror(
     };
     let count = count.try_into().expect("it is limited");
     (new_topic(environment, name, count, configs), Some(mirror))
+}
+
+/// Like [`new_mirror`], but keeps the replication factor and the local configs of the present topic.
+pub(crate) fn replacement(
+    environment: &Environment,
+    link: &Link,
+    name: &str,
+    source: &MetadataResponseTopic,
+    configs: &Values,
+) -> (NewTopic, Option<Mirror>) {
+    let (mut topic, mirror) = new_mirror(environment, link, name, source, configs);
+    if let Some(old) = environment.read(|it| it.topic(name).cloned()) {
+        let replicas = old.partitions.iter().map(Vec::len).min();
+        topic.replication_factor = replicas.and_then(|it| it.try_into().ok()).unwrap_or(-1);
+        let mut local = old.configs.clone();
+        local.retain(|name, _| {
+            !configs.contains_key(name) && !name.ends_with(".throttled.replicas")
+        });
+        (topic.configs).extend(local.into_iter().map(|(name, value)| (name, Some(value))));
+    }
+    (topic, mirror)
+}
+
+/// Returns a decision that deletes mirrors and creates their replacements in one entry, because a client
+/// would create the topics automatically in between.
+pub(crate) fn replacing(
+    environment: &Environment,
+    old: Vec<MirroredTopic>,
+    new: Vec<(NewTopic, Option<Mirror>)>,
+) -> impl Fn(&ClusterMetadata) -> Result<Vec<Record>> + Send + Sync + use<> {
+    let creation = creation(environment, new, true);
+    move |metadata| {
+        let (created, problems) = creation(metadata);
+        refuse_any(problems)?;
+        let deletions = old.iter().map(|it| {
+            it.check_unchanged(metadata)?;
+            Ok(Record::TopicDeleted { topic: it.id })
+        });
+        deletions.chain(created.into_iter().map(Ok)).collect()
+    }
 }
 
 pub(super) fn new_topic(
@@ -283,7 +349,7 @@ pub(super) async fn create(
 
 /// Returns a decision with the records that create the topics, and why some are refused. With
 /// `replaces`, the caller deletes the topics of the same names earlier in the entry.
-pub(crate) fn creation(
+fn creation(
     environment: &Environment,
     topics: Vec<(NewTopic, Option<Mirror>)>,
     replaces: bool,
@@ -326,11 +392,16 @@ pub(crate) fn creation(
                         it.name = name.as_str().into();
                     }
                     records.push(created.record);
-                    records.extend(
-                        mirror
-                            .clone()
-                            .map(|it| Record::Link(LinkChange::Mirror(topic.id, it.into()))),
-                    );
+                    let Some(mirror) = mirror else { continue };
+                    records.push(Record::Link(LinkChange::Mirror(
+                        topic.id,
+                        mirror.clone().into(),
+                    )));
+                    if metadata.has_source_records() {
+                        let (link, id) = (&mirror.link, &mirror.source_topic);
+                        let partitions = topic.partitions.try_into().unwrap_or(0);
+                        records.push(source_records::of_new_mirror(link, name, id, partitions));
+                    }
                 }
                 Err(why) => problems.push(format!("cannot create topic {name}: {why}")),
             }

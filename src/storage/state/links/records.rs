@@ -4,6 +4,7 @@ use ottla_base::ids::{ProducerId, TopicId};
 use prost::{Enumeration, Message};
 
 use super::failover::{EarlierGroup, Failover, Reversal};
+use super::source::SourceChange;
 use crate::access::{AccessChange, Acl};
 use crate::extensions::read_extensions;
 use crate::state_codec::{Reader, StateError, Writer};
@@ -14,6 +15,8 @@ const REMOVED: u8 = 2;
 const MIRROR: u8 = 3;
 const ACL: u8 = 4;
 const PRODUCER_IDS: u8 = 5;
+const SOURCE: u8 = 6;
+const AUTO_CREATED: u8 = 7;
 
 /// A cluster link. The source's addresses and credentials are in a file with the link's name.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -60,6 +63,19 @@ pub struct Link {
     /// Whether the operator wants both registries to be equal. It outlasts the registry's promotion.
     #[prost(bool, tag = "14")]
     pub shares_schemas: bool,
+    /// For how long group offsets wait for a mirror, or 0 for no limit. This and the following
+    /// settings require cluster version 17.
+    #[prost(uint32, tag = "15")]
+    pub offset_wait_seconds: u32,
+    /// Whether synced offsets are removed once the source no longer has them.
+    #[prost(bool, tag = "16")]
+    pub expires_offsets: bool,
+    /// Whether group configs are synced.
+    #[prost(bool, tag = "17")]
+    pub syncs_group_configs: bool,
+    /// Whether quotas are synced.
+    #[prost(bool, tag = "18")]
+    pub syncs_quotas: bool,
 }
 
 /// The state of a link's schema sync.
@@ -137,7 +153,7 @@ pub struct Mirror {
     /// Set if the topic was writable before it became a mirror.
     #[prost(message, optional, tag = "14")]
     pub reversal: Option<Reversal>,
-    /// When the promotion was decided.
+    /// When the promotion was decided. Until then, when it was requested, which identifies the request.
     #[prost(int64, tag = "15")]
     pub promoted_time: i64,
     /// The term in which the first partition was promoted.
@@ -146,6 +162,9 @@ pub struct Mirror {
     /// Whether the source has since become a mirror of this topic.
     #[prost(bool, tag = "17")]
     pub is_source_reversed: bool,
+    /// Whether this is an auto-created topic that only waits to be replaced. Requires cluster version 17.
+    #[prost(bool, tag = "18")]
+    pub is_placeholder: bool,
 }
 
 impl Mirror {
@@ -188,6 +207,10 @@ pub enum LinkChange {
     Acl(String, Box<Acl>, bool),
     /// No producer id below this one is issued any more.
     ProducerIds(ProducerId),
+    /// A link has learned something about its source.
+    Source(Box<SourceChange>),
+    /// A client's request for metadata has created this topic, while the cluster had a link.
+    AutoCreated(TopicId),
 }
 
 pub(super) fn write_message(out: &mut Writer, message: &impl Message) {
@@ -227,6 +250,14 @@ impl LinkChange {
                 out.u8(PRODUCER_IDS);
                 out.i64(first.0);
             }
+            Self::Source(change) => {
+                out.u8(SOURCE);
+                write_message(out, change);
+            }
+            Self::AutoCreated(topic) => {
+                out.u8(AUTO_CREATED);
+                out.raw(&topic.0);
+            }
         }
     }
 
@@ -241,6 +272,8 @@ impl LinkChange {
                 _ => return Err(StateError::Invalid("ACL of a link")),
             },
             PRODUCER_IDS => Self::ProducerIds(ProducerId(from.i64("producer id")?)),
+            SOURCE => Self::Source(read_message(from)?),
+            AUTO_CREATED => Self::AutoCreated(TopicId(from.array("topic id")?)),
             tag => {
                 return Err(StateError::Newer {
                     what: "link change",

@@ -8,6 +8,7 @@ use prost::Message;
 use super::records::{
     Link, LinkChange, Mirror, MirrorPhase, ProducerIdRange, read_message, write_message,
 };
+use super::source::{SourceRecords, SourceState};
 use crate::access::Acl;
 use crate::state_codec::{Reader, StateError, Writer};
 
@@ -17,6 +18,8 @@ pub struct LinkRegistry {
     links: BTreeMap<String, Link>,
     mirrors: BTreeMap<TopicId, Mirror>,
     acls: BTreeMap<String, BTreeSet<Acl>>,
+    sources: BTreeMap<String, SourceRecords>,
+    auto_created: BTreeSet<TopicId>,
     producer_ids: ProducerIdHistory,
 }
 
@@ -62,6 +65,18 @@ impl LinkRegistry {
     pub fn mirrors_of(&self, link: &str) -> impl Iterator<Item = (TopicId, &Mirror)> {
         let all = self.mirrors.iter().map(|(id, it)| (*id, it));
         all.filter(move |(_, it)| it.link == link)
+    }
+
+    /// Returns what a link remembers about its source, once it has stored anything.
+    #[must_use]
+    pub fn source(&self, link: &str) -> Option<&SourceRecords> {
+        self.sources.get(link)
+    }
+
+    /// Returns the topics of [`LinkChange::AutoCreated`].
+    #[must_use]
+    pub const fn auto_created(&self) -> &BTreeSet<TopicId> {
+        &self.auto_created
     }
 
     /// Iterates over the ACLs that a link has added.
@@ -120,6 +135,7 @@ impl LinkRegistry {
             LinkChange::Removed(name) => {
                 self.links.remove(&name);
                 self.acls.remove(&name);
+                self.sources.remove(&name);
                 self.mirrors.retain(|_, it| it.link != name);
             }
             LinkChange::Mirror(topic, mirror) => {
@@ -129,6 +145,7 @@ impl LinkRegistry {
                 {
                     history.sources.push(link.source_cluster.clone());
                 }
+                self.auto_created.remove(&topic);
                 self.mirrors.insert(topic, *mirror);
             }
             LinkChange::Acl(link, acl, true) => _ = self.acls.entry(link).or_default().insert(*acl),
@@ -149,6 +166,11 @@ impl LinkRegistry {
                 (history.first, *next_producer_id) = (first.0, first);
             }
             LinkChange::ProducerIds(_) => {}
+            LinkChange::Source(change) => {
+                let records = self.sources.entry(change.link.clone()).or_default();
+                records.apply(*change);
+            }
+            LinkChange::AutoCreated(topic) => _ = self.auto_created.insert(topic),
         }
     }
 
@@ -162,6 +184,7 @@ impl LinkRegistry {
     }
 
     pub(crate) fn remove_topic(&mut self, id: TopicId, name: &str) {
+        self.auto_created.remove(&id);
         if let Some(mirror) = self.mirrors.remove(&id)
             && matches!(
                 mirror.phase(),
@@ -170,13 +193,24 @@ impl LinkRegistry {
             && let Some(link) = self.links.get_mut(&mirror.link)
         {
             link.retired.push(name.to_owned());
+            let records = self.sources.get_mut(&mirror.link);
+            if let Some(source) = records.and_then(|it| it.topics.get_mut(name)) {
+                source.set_state(SourceState::Retired);
+                (source.id, source.late_offsets) = (mirror.source_topic, mirror.late_offsets);
+                // A reversed source has later records by design, so it is not watched.
+                source.ends = match mirror.is_source_reversed {
+                    true => Vec::new(),
+                    false => mirror.ends,
+                };
+            }
         }
     }
 
     /// Writes the state, mostly as the changes that re-create it.
     pub(crate) fn write(&self, out: &mut Writer) {
         let acls: usize = self.acls.values().map(BTreeSet::len).sum();
-        out.count(self.links.len() + self.mirrors.len() + acls);
+        let others = self.sources.len() + self.auto_created.len();
+        out.count(self.links.len() + self.mirrors.len() + acls + others);
         for link in self.iter() {
             LinkChange::Set(link.clone().into()).write(out);
         }
@@ -187,6 +221,12 @@ impl LinkRegistry {
             for acl in acls {
                 LinkChange::Acl(link.clone(), acl.clone().into(), true).write(out);
             }
+        }
+        for (link, records) in &self.sources {
+            LinkChange::Source(records.to_change(link).into()).write(out);
+        }
+        for topic in &self.auto_created {
+            LinkChange::AutoCreated(*topic).write(out);
         }
         write_message(out, &self.producer_ids);
     }
@@ -205,6 +245,7 @@ impl LinkRegistry {
 mod tests {
     use super::*;
     use crate::access::{Operation, Pattern, Permission, ResourceType};
+    use crate::links::{SourceChange, SourceTopic, SyncedSetting};
 
     #[test]
     fn links_survive_a_snapshot_and_their_producer_ids_outlast_them() {
@@ -237,6 +278,20 @@ mod tests {
             LinkChange::Mirror(TopicId([1; 16]), mirror(MirrorPhase::Mirroring)),
             LinkChange::Mirror(TopicId([2; 16]), mirror(MirrorPhase::Promoting)),
             LinkChange::Acl(name.clone(), acl.into(), true),
+            LinkChange::AutoCreated(TopicId([3; 16])),
+            LinkChange::Source(Box::new(SourceChange {
+                link: name.clone(),
+                topics: vec![SourceTopic {
+                    name: "promoted".to_owned(),
+                    ..Default::default()
+                }],
+                listed_at: Some(5),
+                settings: vec![SyncedSetting {
+                    value: Some("1".to_owned()),
+                    ..Default::default()
+                }],
+                ..Default::default()
+            })),
         ] {
             links.apply(change, &mut next);
         }
@@ -250,6 +305,8 @@ mod tests {
         links.remove_topic(TopicId([1; 16]), "mirrored");
         links.remove_topic(TopicId([2; 16]), "promoted");
         assert_eq!(links.get(&name).unwrap().retired, ["promoted"]);
+        let promoted = &links.source(&name).unwrap().topics["promoted"];
+        assert_eq!(promoted.state(), SourceState::Retired);
 
         links.apply(LinkChange::Removed(name), &mut next);
         let is_shared = |source, id| {

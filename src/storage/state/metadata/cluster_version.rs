@@ -48,6 +48,9 @@ impl ClusterVersion {
     pub const LINKS: Self = Self(16);
     /// Adds replicas that wait for their data directory, and the evidence of a reverted directory.
     pub const MISSING_REPLICAS: Self = Self(17);
+    /// Adds a link's records of its source, its newer settings, and the holds of mirrors.
+    #[doc(hidden)]
+    pub const SOURCE_RECORDS: Self = Self(17);
     /// The highest cluster version that this binary supports. The `next-level` test feature adds
     /// one to simulate a future release.
     pub const NEWEST: Self =

@@ -49,6 +49,19 @@ impl ClusterMetadata {
             .then_some(Record::Link(LinkChange::ProducerIds(first)))
     }
 
+    /// Returns whether links store what they know about their sources.
+    #[must_use]
+    pub fn has_source_records(&self) -> bool {
+        self.level >= ClusterVersion::SOURCE_RECORDS
+    }
+
+    /// Returns the record that lets a link replace a topic which a client has created in passing.
+    #[must_use]
+    pub fn decide_mark_auto_created(&self, topic: TopicId) -> Option<Record> {
+        (self.has_source_records() && self.links.iter().len() > 0)
+            .then_some(Record::Link(LinkChange::AutoCreated(topic)))
+    }
+
     pub(super) fn apply_link(&mut self, change: LinkChange) -> bool {
         let is_valid = self.level >= ClusterVersion::LINKS
             && match &change {
@@ -56,6 +69,12 @@ impl ClusterMetadata {
                     self.topics.contains_key(topic) && self.links.get(&it.link).is_some()
                 }
                 LinkChange::Acl(link, ..) => self.links.get(link).is_some(),
+                LinkChange::Source(it) => {
+                    self.has_source_records() && self.links.get(&it.link).is_some()
+                }
+                LinkChange::AutoCreated(topic) => {
+                    self.has_source_records() && self.topics.contains_key(topic)
+                }
                 _ => true,
             };
         if is_valid {

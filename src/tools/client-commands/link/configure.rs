@@ -1,11 +1,13 @@
 //! `ottla link create`, `alter`, `pause` and `resume`.
 
+use ottla_admin_client::cluster_version::fetch_cluster_versions;
 use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::counted;
 use ottla_admin_client::links::{Action, Settings};
 use ottla_cli_common::connect::Failure;
-use ottla_cli_common::quantity;
+use ottla_cli_common::{quantity, value};
 use ottla_config::lenient;
+use ottla_state::metadata::ClusterVersion;
 
 use super::common::{Target, pattern};
 
@@ -38,6 +40,18 @@ pub(super) struct Args {
     /// Whether schemas are synced, as in a new link whose profile has schema.registry.url.
     #[arg(long, value_name = "BOOL", value_parser = boolean)]
     sync_schemas: Option<bool>,
+    /// Whether group configs are synced, as in a new link.
+    #[arg(long, value_name = "BOOL", value_parser = boolean)]
+    sync_group_configs: Option<bool>,
+    /// Whether quotas are synced, as in a new link.
+    #[arg(long, value_name = "BOOL", value_parser = boolean)]
+    sync_quotas: Option<bool>,
+    /// Whether synced offsets are removed once the source no longer has them, as in a new link.
+    #[arg(long, value_name = "BOOL", value_parser = boolean)]
+    expire_offsets: Option<bool>,
+    /// For how long group offsets wait for a mirror that is behind, or 0 for no limit. A new link waits 60.
+    #[arg(long, value_name = "SECONDS", value_parser = value::number(0_u32, 86_400))]
+    offset_wait: Option<u32>,
     /// Check the source and list the new mirrors, but change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -67,13 +81,25 @@ pub(super) async fn run(args: &Args, is_new: bool) -> Result<(), Failure> {
         sync_offsets: args.sync_offsets,
         sync_acls: args.sync_acls,
         sync_schemas: args.sync_schemas,
+        sync_group_configs: args.sync_group_configs,
+        sync_quotas: args.sync_quotas,
+        expire_offsets: args.expire_offsets,
+        offset_wait_seconds: args.offset_wait,
     };
+    let mut client = Consent::given(*dry_run).connect(&target.connect).await?;
+    // An older broker would ignore the settings that it does not know.
+    if settings.need_source_records()
+        && let Some(versions) = fetch_cluster_versions(&mut client).await?
+    {
+        let now = ClusterVersion(versions.now.unsigned_abs().into());
+        let required = now.require(ClusterVersion::SOURCE_RECORDS, "This setting of a link");
+        required.map_err(Failure::Rejected)?;
+    }
     let action = if is_new {
         Action::Create(settings)
     } else {
         Action::Alter(settings)
     };
-    let mut client = Consent::given(*dry_run).connect(&target.connect).await?;
     let outcome = target.change(&mut client, action, *dry_run).await?;
     let verb = match (is_new, dry_run) {
         (true, true) => "Would create",

@@ -165,7 +165,7 @@ fn print(target: &Target, heading: &str, outcome: &Outcome, dry_run: bool) -> Re
             let place = format!("Partition {} of topic {}", plan.partition, shown(topic));
             if plan.is_incomplete {
                 print_text(&format!(
-                    "{place} had diverged from the source, or missed earlier records.\n"
+                    "{place} had diverged from the source, or missed earlier records, or held records that the source deleted.\n"
                 ))?;
             }
             for it in &plan.aborted {

@@ -58,7 +58,7 @@ pub(super) struct Args {
     /// Confirm that the source's producers restart before they write here, if their ids collide.
     #[arg(long)]
     restart_producers: bool,
-    /// Allow mirrors that have missed offsets or tombstones.
+    /// Allow mirrors that have missed offsets or tombstones, or hold records that the source has deleted.
     #[arg(long)]
     accept_incomplete: bool,
     /// Allow groups with members or commits here. They do not get the source's offsets, and may skip records.
@@ -84,9 +84,10 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         accept_incomplete: args.accept_incomplete,
         keep_local_offsets: args.keep_local_offsets,
     };
-    let checked = target
-        .change(&mut client, Action::Promote(options.clone()), true)
-        .await?;
+    let mut checked = Outcome::default();
+    if consent.dry_run || args.fence {
+        checked = (target.change(&mut client, Action::Promote(options.clone()), true)).await?;
+    }
     if consent.dry_run {
         target.refuse_if_blocked("promote", &checked, true)?;
         return target.print("Ready to promote with --apply:", &checked, true);

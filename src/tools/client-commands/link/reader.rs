@@ -178,7 +178,9 @@ pub(super) async fn configs_of(client: &mut Client, topic: &str) -> Result<Value
         .await?
         .remove(topic)
         .expect("every topic has a result");
-    configs.map_err(|why| Verdict::Unreadable(Failure::Rejected(why)))
+    configs
+        .map(|it| it.values)
+        .map_err(|why| Verdict::Unreadable(Failure::Rejected(why)))
 }
 
 pub(super) async fn offset(

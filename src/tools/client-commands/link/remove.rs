@@ -1,11 +1,11 @@
-//! `ottla link resync` and `ottla link delete`.
+//! `ottla link resync`, `release` and `delete`.
 
 use ottla_admin_client::consent::Consent;
-use ottla_admin_client::links::{Action, counted_offsets};
+use ottla_admin_client::links::{Action, Outcome, counted_offsets};
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::value;
 
-use super::common::Target;
+use super::common::{Target, pattern, selection};
 
 /// Delete mirrors, and copy them from the source again.
 ///
@@ -19,6 +19,30 @@ pub(super) struct ResyncArgs {
     #[arg(long, required = true, value_name = "TOPIC,...", value_delimiter = ',', value_parser = value::topic)]
     topics: Vec<String>,
     /// Delete the mirrors. Without this flag, the command only shows what it would do.
+    #[arg(long)]
+    apply: bool,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// Let mirrors delete the records that they hold although the source has deleted them.
+///
+/// If the source was rolled back while the link was disconnected, those may be the only copy.
+#[derive(Debug, clap::Args)]
+#[command(group(clap::ArgGroup::new("what").required(true).args(["topics", "all"])))]
+#[command(
+    after_help = "Examples:\n  ottla link release old --all\n  ottla link release old --topics jobs --apply"
+)]
+pub(super) struct ReleaseArgs {
+    /// The mirrors. Must match whole names. May be repeated.
+    #[arg(long, value_name = "REGEX", value_parser = pattern)]
+    topics: Vec<String>,
+    /// All mirrors that hold records.
+    #[arg(long)]
+    all: bool,
+    /// Delete the records. Without this flag, the command only shows what it would do.
     #[arg(long)]
     apply: bool,
     #[command(flatten)]
@@ -70,6 +94,35 @@ pub(super) async fn resync(
         &outcome,
         false,
     )
+}
+
+pub(super) async fn release(args: &ReleaseArgs) -> Result<(), Failure> {
+    let (consent, target) = (args.consent.with_apply(args.apply), &args.target);
+    let mut client = consent.connect(&target.connect).await?;
+    let action = Action::Release(selection(args.all, &args.topics));
+    let selected = target.change(&mut client, action, true).await?.topics;
+    let mut mirrors = target.status(&mut client).await?.mirrors;
+    mirrors.retain(|it| it.progress.held_offsets > 0 && selected.binary_search(&it.topic).is_ok());
+    let effects = mirrors.iter().map(|it| {
+        let (topic, held) = (&it.topic, counted_offsets(it.progress.held_offsets));
+        format!("delete {held} of mirror {topic}, which the source no longer has")
+    });
+    let reviewed = consent.review_effects(&mut client, effects).await?;
+    if consent.dry_run {
+        return reviewed.finish_dry_run(target.format, false);
+    }
+    // Only what was shown is released. Of the characters in a topic's name, only the dot is special.
+    let mut released = Outcome::default();
+    for mirrors in mirrors.chunks(1_000) {
+        let names = mirrors.iter().map(|it| it.topic.replace('.', "\\."));
+        let action = Action::Release(names.collect());
+        (released.topics).extend(target.change(&mut client, action, false).await?.topics);
+    }
+    let heading = match released.topics.is_empty() {
+        true => "No mirror that has a leader holds records.",
+        false => "These mirrors follow the source's deletions again:",
+    };
+    target.print(heading, &released, false)
 }
 
 pub(super) async fn delete(DeleteArgs { consent, target }: &DeleteArgs) -> Result<(), Failure> {

@@ -2,10 +2,14 @@
 
 mod compare;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ottla_admin_client::links::{LinkStatus, MirrorStatus, Patterns, counted_offsets};
+use ottla_admin_client::links::view::{View, Whom};
+use ottla_admin_client::links::{
+    self, LinkStatus, MirrorState, MirrorStatus, Patterns, counted_offsets,
+};
 use ottla_cli_common::connect::{Failure, Format};
 use ottla_cli_common::output::{print_json, print_table};
 use ottla_cli_common::value::shown;
@@ -21,6 +25,9 @@ use crate::progress::Progress;
 
 /// How often a partition is compared again because retention or a leader change interrupted it.
 const ATTEMPTS: usize = 4;
+
+/// The results of a topic, by partition and its leader epoch at the source.
+type Compared = BTreeMap<(i32, Option<i32>), (i64, i64)>;
 
 /// Compare the mirrors with the source, and name the first difference in each topic.
 ///
@@ -61,11 +68,13 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut source = target
         .source(&link.source_cluster, &args.source_profile)
         .await?;
+    let copies = Box::pin(copies_at(&mut source, &mut mirror)).await?;
+    let is_wanted = |topic: &str| wanted.matches(topic) && !copies.contains(topic);
     let mut results = Vec::from_iter(
         unmirrored(&mut source, &link)
             .await?
             .into_iter()
-            .filter(|it| wanted.matches(it))
+            .filter(|it| is_wanted(it))
             .map(|it| {
                 (
                     it,
@@ -85,7 +94,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     for topic in link
         .mirrors
         .iter()
-        .filter(|it| wanted.matches(&it.topic) && !it.is_source_reversed)
+        .filter(|it| is_wanted(&it.topic) && !it.is_source_reversed)
     {
         results.push((
             topic.topic.clone(),
@@ -93,6 +102,10 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         ));
     }
     clusters.progress.erase();
+    if results.is_empty() && copies.iter().any(|it| wanted.matches(it)) {
+        let why = "the source now mirrors these topics from this cluster: verify its link instead";
+        return Err(Failure::NotFound(why.to_owned()));
+    }
     if results.is_empty() {
         return Err(Failure::NotFound(format!(
             "link {} has no mirror that matches --topics",
@@ -128,6 +141,25 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     }
 }
 
+/// Returns the topics that the source mirrors from this cluster, as after a reversal.
+async fn copies_at(source: &mut Client, ours: &mut Client) -> Result<BTreeSet<String>, Failure> {
+    let cluster = ours
+        .metadata(Some(&[]), false)
+        .await?
+        .cluster_id
+        .unwrap_or_default();
+    // Only Ottla has links, and the profile's user may be unable to list them.
+    let links = links::describe(source)
+        .await
+        .unwrap_or_default()
+        .into_iter();
+    let mirrors = links
+        .filter(|it| it.source_cluster == *cluster)
+        .flat_map(|it| it.mirrors);
+    let copies = mirrors.filter(|it| it.progress.state != MirrorState::Promoted);
+    Ok(copies.map(|it| it.topic).collect())
+}
+
 async fn unmirrored(source: &mut Client, link: &LinkStatus) -> Result<Vec<String>, Failure> {
     let patterns = |it: &Option<Vec<String>>| {
         Patterns::new(it.as_deref().unwrap_or_default()).map_err(Failure::Rejected)
@@ -136,13 +168,11 @@ async fn unmirrored(source: &mut Client, link: &LinkStatus) -> Result<Vec<String
         patterns(&link.settings.topics)?,
         patterns(&link.settings.exclude)?,
     );
-    let topics = source
-        .metadata(None, false)
-        .await?
-        .topics
+    let topics = Box::pin(View::read(source, None, Whom::All)).await?.topics;
+    let names = topics
         .into_iter()
-        .filter(|it| !it.is_internal);
-    let names = topics.filter_map(|it| Some(it.name?.to_string()));
+        .filter(|(_, it)| !it.is_internal)
+        .map(|(name, _)| name);
     Ok(names
         .filter(|name| {
             wanted.matches(name)
@@ -155,10 +185,26 @@ async fn unmirrored(source: &mut Client, link: &LinkStatus) -> Result<Vec<String
 
 impl Clusters {
     async fn metadata(&mut self, topic: &str) -> Result<[MetadataResponseTopic; 2], Verdict> {
-        Ok([
-            self.source.topic(topic, false).await?,
-            self.mirror.topic(topic, false).await?,
-        ])
+        let deadline = Instant::now() + self.source.timeout();
+        // This reports a missing topic, and waits for leaders.
+        self.source.topic(topic, false).await?;
+        loop {
+            let mut view =
+                Box::pin(View::read(&mut self.source, Some(&[topic]), Whom::All)).await?;
+            let why = match view.first_dispute(topic) {
+                Some((partition, why)) => format!("partition {partition}: {why}"),
+                None => match view.topics.remove(topic) {
+                    Some(found) if found.partitions.iter().all(|it| it.leader_id >= 0) => {
+                        return Ok([found, self.mirror.topic(topic, false).await?]);
+                    }
+                    _ => "a partition has no leader at the source".to_owned(),
+                },
+            };
+            if Instant::now() >= deadline {
+                return Err(Verdict::Unreadable(Failure::Unavailable(why)));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
     }
 
     /// Returns the number of compared offsets, and of those that are not stable yet.
@@ -167,8 +213,32 @@ impl Clusters {
         link: &LinkStatus,
         status: &MirrorStatus,
     ) -> Result<(i64, i64), Verdict> {
+        // A leader that is deposed during the comparison may still answer, so its partition is repeated.
+        let mut done = Compared::new();
+        for _ in 0..ATTEMPTS {
+            let before = self.metadata(&status.topic).await?;
+            let total =
+                Box::pin(self.compare_with(before.clone(), link, status, &mut done)).await?;
+            let names = [status.topic.as_str()];
+            let after = Box::pin(View::read(&mut self.source, Some(&names), Whom::All)).await?;
+            if after.has_same_leaders(&status.topic, Some(&before[0]))
+                && after.first_dispute(&status.topic).is_none()
+            {
+                return Ok(total);
+            }
+        }
+        let why = "its leaders at the source keep changing".to_owned();
+        Err(Verdict::Unreadable(Failure::Unavailable(why)))
+    }
+
+    async fn compare_with(
+        &mut self,
+        mut topics: [MetadataResponseTopic; 2],
+        link: &LinkStatus,
+        status: &MirrorStatus,
+        done: &mut Compared,
+    ) -> Result<(i64, i64), Verdict> {
         let (name, is_promoted) = (&status.topic, !status.promoted_at.is_empty());
-        let mut topics = self.metadata(name).await?;
         let (count, mirrored) = (
             topics[0].partitions.len(),
             if is_promoted {
@@ -201,19 +271,21 @@ impl Clusters {
         let (is_compacted, mut total) = (theirs["cleanup.policy"].contains("compact"), (0, 0));
         for (partition, index) in (0..).zip(0..count) {
             for attempt in 1.. {
+                let epoch = topics[0].partitions.get(index).map(|it| it.leader_epoch);
+                if let Some((offsets, open)) = done.get(&(partition, epoch)) {
+                    total = (total.0 + offsets, total.1 + open);
+                    break;
+                }
                 match self
                     .compare_partition(
                         &topics,
                         partition,
                         status.promoted_at.get(index).copied(),
-                        is_compacted,
+                        (is_compacted, &status.progress),
                     )
                     .await
                 {
-                    Ok((offsets, open)) => {
-                        total = (total.0 + offsets, total.1 + open);
-                        break;
-                    }
+                    Ok(compared) => _ = done.insert((partition, epoch), compared),
                     Err(Verdict::Unreadable(Failure::Client(it)))
                         if attempt < ATTEMPTS
                             && (it.is_transient()
@@ -237,7 +309,7 @@ impl Clusters {
         [theirs, ours]: &[MetadataResponseTopic; 2],
         partition: i32,
         promoted_at: Option<i64>,
-        is_compacted: bool,
+        (is_compacted, known): (bool, &links::Progress),
     ) -> Result<(i64, i64), Verdict> {
         let Self {
             source,
@@ -267,9 +339,12 @@ impl Clusters {
             _ => {}
         }
 
-        let deadline = Instant::now() + *wait;
+        // Such a mirror cannot catch up.
+        let is_final = known.state >= MirrorState::SourceDeleted;
+        let deadline = Instant::now() + if is_final { Duration::ZERO } else { *wait };
+        let has_hold = known.held_offsets > 0;
         let has_followed = |held: &std::ops::Range<i64>| {
-            promoted_at.is_some() || (held.start >= start && held.end >= end)
+            promoted_at.is_some() || ((has_hold || held.start >= start) && held.end >= end)
         };
         let (reached, held) = loop {
             let reached = offset(mirror, ours, partition, OffsetSpec::End, true).await?;

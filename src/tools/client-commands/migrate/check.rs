@@ -3,10 +3,12 @@
 mod access;
 mod brokers;
 mod findings;
+mod format;
 mod groups;
 mod listeners;
 mod output;
 mod schemas;
+mod size;
 mod topics;
 
 use std::time::Duration;
@@ -17,7 +19,7 @@ use ottla_cli_common::connect::{self, Failure, Format};
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::login::Login;
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::value;
+use ottla_cli_common::{quantity, value};
 use reqwest::Url;
 
 use super::inventory::Inventory;
@@ -30,8 +32,8 @@ use super::source::{self, SourceFlags};
 /// what to do. Whatever could not be read is reported as unchecked.
 ///
 /// The TLS and authentication flags apply to the source. A complete check needs Describe and
-/// DescribeConfigs on the cluster and on all topics and groups, and Describe on all transactional
-/// ids.
+/// DescribeConfigs on the cluster and on all topics and groups, Read on all topics, and Describe on all
+/// transactional ids.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla migrate check --source kafka-1:9092\n  ottla migrate check \
@@ -57,6 +59,9 @@ pub struct Args {
         hide_possible_values = true
     )]
     accept: Vec<Check>,
+    /// How much the network and the disks can copy per second, for the estimate of the time.
+    #[arg(long, value_name = "SIZE", default_value = "100MiB", value_parser = quantity::size(10_000_u64, 1 << 40))]
+    rate: u64,
     /// The output format. JSON lists every affected name.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -85,6 +90,8 @@ async fn check(args: &Args, verdict: &mut Exit) -> Result<(), Failure> {
     let inventory = source::read(&mut client).await?;
 
     let mut findings = evaluate(&inventory);
+    size::check(&inventory, args.rate, &mut findings);
+    Box::pin(format::check_records(&mut client, &mut findings)).await?;
     match &mut registry {
         Some(registry) => schemas::check(registry, &mut findings).await,
         None => schemas::check_topic(&inventory, &mut findings),
@@ -94,13 +101,22 @@ async fn check(args: &Args, verdict: &mut Exit) -> Result<(), Failure> {
     *verdict = findings.exit();
     match args.format {
         Format::Table => print_text(&output::text(&inventory, &findings)),
-        Format::Json => print_json(&output::json(&inventory, &findings)),
+        Format::Json => {
+            let (mut report, copy) = (
+                output::json(&inventory, &findings),
+                size::estimate(&inventory, args.rate),
+            );
+            report["disk_bytes"] = copy.as_ref().map(|it| it.disk_bytes).into();
+            report["copy_seconds"] = copy.map(|it| it.seconds).into();
+            print_json(&report)
+        }
     }
 }
 
 fn evaluate(inventory: &Inventory) -> Findings {
     let mut findings = Findings::default();
     topics::check(inventory, &mut findings);
+    format::check_configs(inventory, &mut findings);
     for broker in &inventory.brokers {
         brokers::check(broker, &mut findings);
         listeners::check(broker, &mut findings);

@@ -46,6 +46,10 @@ pub(super) struct Topic {
     pub(super) bytes: u64,
     /// `None` if the configs could not be read.
     pub(super) configs: Option<Configs>,
+    /// The inherited configs that have no equivalent, and cannot delete records.
+    pub(super) omitted: Values,
+    /// Why its configs keep it from being mirrored.
+    pub(super) untranslatable: Option<String>,
 }
 
 /// The configs of a topic or group.

@@ -9,6 +9,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ottla_admin_client::acls::describe_acls;
+use ottla_admin_client::group_configs::{
+    CLIENT_METRICS_RESOURCE, GROUP_RESOURCE, SOURCE_GROUP, configurable, list_resources,
+};
 use ottla_admin_client::quotas;
 use ottla_cli_common::connect::{self, Brokers, Connect, Failure};
 use ottla_cli_common::login::Login;
@@ -18,20 +21,16 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResult};
 use ottla_protocol::messages::{
     DescribeConfigsRequest, DescribeLogDirsRequest, DescribeTransactionsRequest,
-    DescribeUserScramCredentialsRequest, ListConfigResourcesRequest, ListGroupsRequest,
-    ListTransactionsRequest,
+    DescribeUserScramCredentialsRequest, ListGroupsRequest, ListTransactionsRequest,
 };
 use ottla_protocol::wire::Request;
 use ottla_state::metadata::names::is_internal;
 use ottla_state::topic_config::{Source, Values};
 
+use super::compatibility::translate_configs;
 use super::inventory::{BrokerConfigs, Configs, Inventory, Part, Topic, Unread};
 
 const BROKER_RESOURCE: i8 = 4;
-const CLIENT_METRICS_RESOURCE: i8 = 16;
-pub(super) const GROUP_RESOURCE: i8 = 32;
-/// The source of a config that is set on the group itself.
-const SOURCE_GROUP: i8 = 8;
 const RESOURCES_PER_REQUEST: usize = 500;
 
 /// The flags that name the cluster to migrate from.
@@ -240,8 +239,10 @@ impl Reader<'_> {
         let mut configs = self
             .configs(Part::TopicConfigs, TOPIC_RESOURCE, &names)
             .await;
+        let mut shared = BTreeSet::new();
         for (name, topic) in &mut self.found.topics {
             topic.configs = configs.remove(name);
+            translate_configs(topic, &mut shared);
         }
     }
 
@@ -279,13 +280,7 @@ impl Reader<'_> {
         let listed = list_resources(self.client, GROUP_RESOURCE).await;
         let names = match self.accept(Part::GroupConfigs, listed) {
             Some(Some(names)) => names,
-            // Kafka 4.0 has configs for groups of the consumer protocol, but cannot list them.
-            _ => {
-                let groups = self.found.groups.iter();
-                let groups =
-                    groups.filter(|it| !["", "classic"].contains(&&*it.group_type.to_lowercase()));
-                groups.map(|it| it.group_id.to_string()).collect()
-            }
+            _ => configurable(&self.found.groups),
         };
         let configs = self
             .configs(Part::GroupConfigs, GROUP_RESOURCE, &names)
@@ -299,6 +294,11 @@ impl Reader<'_> {
     }
 
     async fn transactions(&mut self) {
+        // Kafka before 3.0 cannot list them. A promotion finds the open ones in the partitions.
+        let connection = self.client.any().await;
+        if connection.is_ok_and(|it| it.version(ApiKey::ListTransactions).is_err()) {
+            return;
+        }
         let request = |_| ListTransactionsRequest {
             state_filters: ["Ongoing", "PrepareCommit", "PrepareAbort"]
                 .map(Into::into)
@@ -359,28 +359,6 @@ async fn list_users(client: &mut Client) -> Result<Vec<String>, ClientError> {
         .iter()
         .map(|it| it.user.to_string())
         .collect())
-}
-
-/// Lists the resources of a type that have configs. Returns `None` if the broker cannot list them.
-async fn list_resources(
-    client: &mut Client,
-    resource_type: i8,
-) -> Result<Option<Vec<String>>, ClientError> {
-    // Version 0 has no types, and lists client metrics subscriptions.
-    let resource_types = match client.any().await?.version(ApiKey::ListConfigResources) {
-        Ok(1..) => vec![resource_type],
-        Ok(_) if resource_type == CLIENT_METRICS_RESOURCE => Vec::new(),
-        _ => return Ok(None),
-    };
-    let response = client
-        .call_any(&ListConfigResourcesRequest { resource_types })
-        .await?;
-    if [ErrorCode::INVALID_REQUEST, ErrorCode::UNSUPPORTED_VERSION].contains(&response.error_code) {
-        return Ok(None);
-    }
-    ClientError::check("ListConfigResources", response.error_code, None)?;
-    let names = response.config_resources.iter();
-    Ok(Some(names.map(|it| it.resource_name.to_string()).collect()))
 }
 
 fn configs_request(resource_type: i8, names: &[String]) -> DescribeConfigsRequest {

@@ -76,8 +76,13 @@ async fn create_within_quota(call: &Call, topics: &[CreatableTopic]) -> (u32, Ve
         );
     }
 
-    let outcomes =
-        create_topics::create(call, topics, false, Instant::now() + CREATION_TIMEOUT).await;
+    let outcomes = create_topics::create(
+        call,
+        topics,
+        create_topics::Creation::Requested,
+        Instant::now() + CREATION_TIMEOUT,
+    )
+    .await;
     let (mut created, mut failures) = (0, Vec::new());
     for (topic, outcome) in topics.iter().zip(outcomes) {
         match outcome {

@@ -1,14 +1,14 @@
 //! Scripted responses, whose writes are applied to a real partition state machine.
 
 use ottla_admin_client::links::MirrorState as State;
-use ottla_base::ids::{LogId, ProducerIdentity};
+use ottla_base::ids::LogId;
 use ottla_protocol::batch::{Attributes, HEADER_BYTES, assemble};
 use ottla_protocol::record::{BatchBuilder, NewRecord, Producer};
 use ottla_state::partition::{Command, PartitionState};
 use ottla_state::{CommittedEntry, Payload, StateMachine};
 
 use super::*;
-use crate::source::check_continues;
+use crate::source::offsets::{EpochEnd, check_continues};
 
 const PRODUCER: i64 = 7;
 const DAY_MS: i64 = 86_400_000;
@@ -77,9 +77,9 @@ impl Mirror {
     fn fetch(&mut self, offsets: std::ops::Range<i64>, batches: &[Bytes]) -> Result<(), State> {
         let outcome = self.cursor.accept(&Fetched {
             records: batches.concat().into(),
-            log_start: offsets.start,
-            high_watermark: offsets.end,
-            asked_at: self.now,
+            log_start: Offset(offsets.start),
+            high_watermark: Offset(offsets.end),
+            asked_at: Timestamp(self.now),
             tombstones_ms: self.tombstones_ms,
         });
         for write in std::mem::take(&mut self.cursor.writes) {
@@ -116,6 +116,38 @@ impl Mirror {
             self.machine
         );
         outcome.map_err(|it| it.state)
+    }
+
+    fn reconnect(&mut self) {
+        let producers = self.machine.transactions().producers();
+        let open = producers.filter_map(|(id, it)| {
+            it.open.map(|_| ProducerIdentity {
+                id,
+                epoch: it.epoch,
+            })
+        });
+        let offsets = self.machine.log_start()..Offset(self.end);
+        self.cursor = Cursor::new(offsets, self.stored(), &Vec::from_iter(open));
+    }
+
+    fn reposition(&mut self, offsets: std::ops::Range<i64>) {
+        (self
+            .cursor
+            .reposition(Offset(offsets.start), Offset(offsets.end)))
+        .unwrap();
+    }
+
+    /// Reconnects to a source that has deleted the last mirrored batch.
+    fn find_deletion(&mut self, offsets: std::ops::Range<i64>, batches: &[Bytes]) {
+        self.reconnect();
+        self.reposition(offsets.clone());
+        self.fetch(offsets, batches).unwrap();
+    }
+
+    fn release(&mut self, end: i64) {
+        let command = Command::Mirror(MirrorCommand::Release(end)).encode();
+        let (id, payload) = (LogId::default(), Payload::Command(&command));
+        self.machine.apply(CommittedEntry { id, payload }).unwrap();
     }
 
     fn stored(&self) -> &MirrorState {
@@ -165,14 +197,14 @@ fn an_empty_response_is_no_gap_and_only_the_first_is_stored() {
             mirror.stored().caught_up_at,
             mirror.cursor.caught_up_at
         ),
-        (0, Some(0), Some(0))
+        (0, Some(0), Some(Timestamp(0)))
     );
 }
 
 #[test]
 fn the_log_start_offset_follows_into_a_batch_and_to_the_end() {
     let mut mirror = Mirror::default();
-    mirror.cursor.reposition(15, 20).unwrap();
+    mirror.reposition(15..20);
     mirror.fetch(15..20, &[]).unwrap();
     mirror.fetch(15..20, &[records(10..20, false)]).unwrap();
     assert_eq!(
@@ -188,7 +220,7 @@ fn an_overtaken_mirror_counts_what_it_missed_and_ends_its_transactions() {
     let mut mirror = Mirror::default();
     mirror.fetch(0..3, &[records(0..3, true)]).unwrap();
     assert_eq!(mirror.open_transaction(), Some(Offset(0)));
-    mirror.cursor.reposition(1 << 33, 1 << 33).unwrap();
+    mirror.reposition(1 << 33..1 << 33);
     mirror.fetch(1 << 33..1 << 33, &[]).unwrap();
     assert_eq!(
         (mirror.machine.log_start().0, mirror.open_transaction()),
@@ -266,8 +298,8 @@ fn a_new_fetcher_compares_the_last_batch_with_the_source() {
         mirror
             .fetch(0..3, &[records(0..2, false), records(2..3, false)])
             .unwrap();
-        mirror.cursor = Cursor::new(0..3, mirror.stored(), BTreeSet::new());
-        assert_eq!(mirror.cursor.fetch_offset(), 2);
+        mirror.reconnect();
+        assert_eq!(mirror.cursor.fetch_offset(), Offset(2));
         let outcome = mirror.fetch(2..4, &[records(2..3, is_other), records(3..4, false)]);
         assert_eq!(
             (outcome, mirror.end, mirror.machine.log_start().0),
@@ -277,46 +309,53 @@ fn a_new_fetcher_compares_the_last_batch_with_the_source() {
 }
 
 #[test]
-fn a_deletion_that_a_new_fetcher_cannot_compare_needs_another_reason() {
-    let limits = |ms, bytes| Retention {
-        ms,
-        bytes,
-        tombstones_ms: None,
-    };
-    let (none, stopped) = (Retention::default(), (Err(State::Diverged), 0));
-    for (retention, offsets, first, expected) in [
-        (none, 3..3, None, stopped),
-        (none, 3..9, Some(records(3..4, false)), stopped),
-        (none, 9..9, None, stopped),
-        (none, 3..9, None, (Ok(()), 0)),
-        (none, 2..3, Some(records(0..3, true)), stopped),
-        (none, 2..3, Some(records(0..3, false)), (Ok(()), 2)),
-        (limits(Some(2 * DAY_MS), None), 3..3, None, stopped),
-        (limits(Some(DAY_MS), None), 3..3, None, (Ok(()), 3)),
+fn a_deletion_that_a_new_fetcher_cannot_compare_begins_a_hold() {
+    let (hold, wait) = (OnDoubt::Hold, |retention_ms| OnDoubt::Wait { retention_ms });
+    // The outcome, the mirror's offsets, and the log start offset that a hold defers.
+    for (on_doubt, offsets, first, expected) in [
+        (hold, 3..3, None, (Ok(()), 0..3, Some(3))),
         (
-            limits(None, Some(1 << 30)),
-            5..200,
-            Some(records(5..6, false)),
-            stopped,
+            hold,
+            3..9,
+            Some(records(3..4, false)),
+            (Ok(()), 0..4, Some(3)),
         ),
         (
-            limits(None, Some(90_000)),
-            5..200,
+            hold,
+            5..9,
             Some(records(5..6, false)),
-            (Ok(()), 5),
+            (Ok(()), 0..6, Some(5)),
         ),
+        (hold, 9..9, None, (Ok(()), 0..9, Some(9))),
+        (hold, 3..9, None, (Ok(()), 0..3, None)),
+        (
+            hold,
+            2..3,
+            Some(records(0..3, true)),
+            (Err(State::Diverged), 0..3, None),
+        ),
+        (hold, 2..3, Some(records(0..3, false)), (Ok(()), 2..3, None)),
+        (wait(None), 3..3, None, (Err(State::Failed), 0..3, None)),
+        (
+            wait(Some(2 * DAY_MS)),
+            3..3,
+            None,
+            (Err(State::Failed), 0..3, None),
+        ),
+        (wait(Some(DAY_MS / 2)), 3..3, None, (Ok(()), 3..3, None)),
     ] {
         let mut mirror = Mirror::default();
         mirror.fetch(0..3, &[records(0..3, false)]).unwrap();
-        mirror.cursor = Cursor::new(0..3, mirror.stored(), BTreeSet::new());
-        (mirror.cursor.retention, mirror.now) = (retention, DAY_MS);
-        mirror
-            .cursor
-            .reposition(offsets.start, offsets.end)
-            .unwrap();
+        mirror.reconnect();
+        (mirror.cursor.on_doubt, mirror.now) = (on_doubt, DAY_MS);
+        mirror.reposition(offsets.clone());
         let outcome = mirror.fetch(offsets.clone(), first.as_slice());
+        let (held, deferred) = (
+            mirror.machine.log_start().0..mirror.end,
+            mirror.stored().hold,
+        );
         assert_eq!(
-            (outcome, mirror.machine.log_start().0),
+            (outcome, held, deferred.map(|it| it.log_start)),
             expected,
             "{offsets:?}"
         );
@@ -324,13 +363,59 @@ fn a_deletion_that_a_new_fetcher_cannot_compare_needs_another_reason() {
 }
 
 #[test]
+fn a_hold_defers_later_deletions_and_ends_only_with_a_release_of_its_own_end() {
+    let mut mirror = Mirror::default();
+    mirror.fetch(0..3, &[records(0..3, false)]).unwrap();
+    mirror.find_deletion(3..6, &[records(3..4, false), records(4..6, false)]);
+    mirror.fetch(4..6, &[]).unwrap();
+    assert_eq!(mirror.machine.log_start().0, 0);
+
+    mirror.find_deletion(6..6, &[]);
+    mirror.release(3);
+    assert_eq!(
+        mirror.machine.log_start().0,
+        0,
+        "the second doubt was not confirmed"
+    );
+    mirror.release(6);
+    assert_eq!(
+        (mirror.machine.log_start().0, mirror.stored().hold),
+        (6, None)
+    );
+    mirror.find_deletion(6..6, &[]);
+    assert_eq!(mirror.stored().hold, None, "it has no records");
+}
+
+#[test]
+fn a_hold_aborts_the_transactions_whose_markers_it_may_have_missed() {
+    let mut mirror = Mirror::default();
+    mirror.fetch(0..3, &[records(0..3, true)]).unwrap();
+    mirror.find_deletion(9..9, &[]);
+    assert_eq!(
+        (mirror.machine.log_start().0, mirror.open_transaction()),
+        (0, None)
+    );
+    assert_eq!(
+        mirror.served,
+        [0, 3, 8],
+        "the records, their abort, and the end of the gap"
+    );
+    assert_eq!(mirror.stored().missed_offsets, 6);
+}
+
+#[test]
 fn a_shorter_or_rewritten_source_is_a_divergence() {
-    let check = |found| check_continues((4, 100), found).map_err(|it| it.state);
+    let at = |(epoch, end)| EpochEnd {
+        epoch,
+        end: Offset(end),
+    };
+    let check = |found| check_continues(at((4, 100)), at(found)).map_err(|it| it.state);
     assert_eq!([(4, 100), (4, 150)].map(check), [Ok(()); 2]);
     assert_eq!([(4, 99), (3, 150)].map(check), [Err(State::Diverged); 2]);
     assert_eq!(check((-1, -1)), Err(State::Failed));
-    let mut cursor = Cursor::new(0..100, &MirrorState::default(), BTreeSet::new());
-    assert_eq!(cursor.reposition(0, 99).unwrap_err().state, State::Diverged);
+    let mut cursor = Cursor::new(Offset(0)..Offset(100), &MirrorState::default(), &[]);
+    let fault = cursor.reposition(Offset(0), Offset(99)).unwrap_err();
+    assert_eq!(fault.state, State::Diverged);
 }
 
 #[test]
@@ -380,7 +465,7 @@ fn a_config_that_changes_during_an_absence_does_not_hide_missed_tombstones() {
             ..Default::default()
         };
         mirror.fetch(0..3, &[records(0..3, false)]).unwrap();
-        mirror.cursor = Cursor::new(0..3, mirror.stored(), BTreeSet::new());
+        mirror.reconnect();
         (mirror.now, mirror.tombstones_ms) = (2 * DAY_MS, after);
         mirror.fetch(0..6, &[records(5..6, false)]).unwrap();
         assert_eq!(
@@ -394,7 +479,7 @@ fn a_config_that_changes_during_an_absence_does_not_hide_missed_tombstones() {
 fn a_last_batch_that_the_source_once_compacted_is_no_divergence() {
     let mut mirror = Mirror::default();
     mirror.fetch(0..3, &[records(0..3, false)]).unwrap();
-    mirror.cursor = Cursor::new(0..3, mirror.stored(), BTreeSet::new());
+    mirror.reconnect();
     let compacted = edit(&records(0..2, false), |it| it.last_offset_delta = 2);
     assert_eq!(mirror.fetch(0..3, &[compacted]), Ok(()));
 }
@@ -404,7 +489,7 @@ fn records_that_their_application_has_purged_are_not_missed() {
     let mut mirror = Mirror::default();
     mirror.cursor.is_purged = true;
     mirror.fetch(0..3, &[records(0..3, false)]).unwrap();
-    mirror.cursor.reposition(9, 9).unwrap();
+    mirror.reposition(9..9);
     mirror.fetch(9..9, &[]).unwrap();
     assert_eq!((mirror.end, mirror.stored().missed_offsets), (9, 0));
 }

@@ -53,10 +53,10 @@ pub(super) async fn check(
     for name in names {
         let blocker = match (&ours[name], &theirs[name]) {
             (Err(why), _) | (_, Err(why)) => Some(format!("cannot compare its configs: {why}")),
-            (Ok(ours), Ok(theirs)) => stricter_config(ours, theirs).map(|config| {
+            (Ok(ours), Ok(theirs)) => stricter_config(&ours.values, &theirs.values).map(|config| {
                 format!(
                     "as a mirror it would lose the records that the other cluster has deleted; export what you need, and then set {config}={} here too",
-                    theirs[config]
+                    theirs.values[config]
                 )
             }),
         };

@@ -13,6 +13,7 @@ pub(super) enum Check {
     Partitions,
     TopicConfigs,
     MessageSize,
+    MessageFormat,
     ReplicationFactor,
     MinInsyncReplicas,
     UncleanElection,

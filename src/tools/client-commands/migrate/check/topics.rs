@@ -1,7 +1,5 @@
 //! Checks the topics' sizes, replication and configs.
 
-use std::cmp::Reverse;
-
 use ottla_admin_client::impact::counted;
 use ottla_cli_common::host::units::in_units;
 use ottla_protocol::batch::BATCH_BYTES_MAX;
@@ -16,11 +14,11 @@ const MESSAGE_BYTES: &str = "max.message.bytes";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
 pub(super) fn check(inventory: &Inventory, findings: &mut Findings) {
-    check_size(inventory, findings);
     check_partition_count(inventory, findings);
     for (name, topic) in &inventory.topics {
         check_partitions(name, topic, findings);
         check_replication(name, topic, findings);
+        check_translation(name, topic, findings);
         if let Some(configs) = &topic.configs {
             check_overrides(name, configs, findings);
             check_effective_configs(name, configs, findings);
@@ -35,34 +33,6 @@ pub(super) fn check(inventory: &Inventory, findings: &mut Findings) {
                 .insert(name.clone());
         }
     }
-}
-
-fn check_size(inventory: &Inventory, findings: &mut Findings) {
-    if !inventory.has_sizes() || inventory.topics.values().all(|it| it.bytes == 0) {
-        return;
-    }
-    let (mut bytes, mut on_disk) = (0_u64, 0_u64);
-    for topic in inventory.topics.values() {
-        bytes = bytes.saturating_add(topic.bytes);
-        on_disk =
-            on_disk.saturating_add(topic.bytes.saturating_mul(topic.replication_factor as u64));
-    }
-    let mut largest: Vec<_> = inventory.topics.iter().collect();
-    largest.sort_by_key(|(_, topic)| Reverse(topic.bytes));
-    let largest = largest.iter().take(3);
-    let largest: Vec<_> = largest
-        .map(|(name, it)| format!("{name} ({})", in_units(it.bytes)))
-        .collect();
-
-    let message = format!(
-        "The topics hold {}, or {} with their replicas. Largest: {}.",
-        in_units(bytes),
-        in_units(on_disk),
-        largest.join(", ")
-    );
-    let fix = "Use `ottla link create` to mirror them with their offsets while the applications \
-               run. If those can stop, `ottla topic export` and `ottla topic import` also work.";
-    findings.note(Check::Data, message, fix);
 }
 
 fn check_partition_count(inventory: &Inventory, findings: &mut Findings) {
@@ -170,6 +140,19 @@ fn check_replication(name: &str, topic: &Topic, findings: &mut Findings) {
         findings
             .note(Check::MinInsyncReplicas, message, fix)
             .insert(name.to_owned());
+    }
+}
+
+fn check_translation(name: &str, topic: &Topic, findings: &mut Findings) {
+    if let Some(why) = &topic.untranslatable {
+        let message = format!("A cluster link cannot mirror these topics. {why}.");
+        let items = findings.blocker(Check::TopicConfigs, message, "Change the value in Kafka.");
+        items.insert(name.to_owned());
+    }
+    for (config, value) in &topic.omitted {
+        let message = format!("Ottla has no equivalent of {config}={value}, and uses its default.");
+        let items = findings.note(Check::TopicConfigs, message, "Nothing.");
+        items.insert(name.to_owned());
     }
 }
 

@@ -1,6 +1,7 @@
 //! Sets the source's group configs in the target.
 
 use ottla_admin_client::configs::SET;
+use ottla_admin_client::group_configs::GROUP_RESOURCE;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
@@ -8,7 +9,7 @@ use ottla_state::group_config;
 
 use super::results::{Kind, Outcome, Results};
 use crate::migrate::inventory::Inventory;
-use crate::migrate::source::{GROUP_RESOURCE, describe_configs};
+use crate::migrate::source::describe_configs;
 
 const GROUPS_PER_REQUEST: usize = 200;
 
