@@ -23,9 +23,9 @@ QUEUED_PIECES_MAX = 4096
 class PoorForwarder(Forwarder):
     """`cut` holds the impaired links. As with TCP, data that cannot pass also blocks the data behind it."""
 
-    def __init__(self, ways: dict[int, Link], fault: str) -> None:
+    def __init__(self, ways: dict[int, Link], fault: str, round_trip_seconds: float) -> None:
         super().__init__(ways)
-        self.fault = fault
+        self.fault, self.round_trip_seconds = fault, round_trip_seconds
 
     def find(self, caller: Caller) -> None:
         # A lookup fails if the broker closes a file meanwhile, and that connection would escape the fault.
@@ -59,7 +59,7 @@ class PoorForwarder(Forwarder):
                 received_at, piece = await queue.get()
                 if affected() & self.cut:
                     if self.fault == SLOW:
-                        await asyncio.sleep(received_at + ROUND_TRIP_SECONDS / 2 - time.monotonic())
+                        await asyncio.sleep(received_at + self.round_trip_seconds / 2 - time.monotonic())
                     elif self.fault != SMALL_PACKETS or len(piece) > PACKET_BYTES_MAX:
                         await super().wait_open(affected)
                 if not piece:
@@ -72,8 +72,8 @@ class PoorForwarder(Forwarder):
 class PoorLinks(Links):
     """The handle of a proxy that can cause one of `FAULTS`."""
 
-    def __init__(self, ways: dict[int, Link], fault: str) -> None:
-        command = [sys.executable, "-m", __name__, json.dumps(ways), fault]
+    def __init__(self, ways: dict[int, Link], fault: str, round_trip_seconds: float = ROUND_TRIP_SECONDS) -> None:
+        command = [sys.executable, "-m", __name__, json.dumps(ways), fault, str(round_trip_seconds)]
         self.process = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=programs.TESTS
         )
@@ -102,6 +102,18 @@ class PoorLinks(Links):
             self.cut_off([])
 
 
+@contextlib.contextmanager
+def distance(ways: dict[int, Link], round_trip_seconds: float) -> Iterator[None]:
+    """Delays what any client exchanges with these brokers. `ways` has the proxy's port and the broker's for each."""
+    proxy = PoorLinks(ways, SLOW, round_trip_seconds)
+    try:
+        # A caller that is no broker has the number 0.
+        proxy.cut_off([link for broker in ways for link in ((0, broker), (broker, 0))])
+        yield
+    finally:
+        proxy.remove()
+
+
 if __name__ == "__main__":
     given = {int(broker): (way[0], way[1]) for broker, way in json.loads(sys.argv[1]).items()}
-    asyncio.run(PoorForwarder(given, sys.argv[2]).run())
+    asyncio.run(PoorForwarder(given, sys.argv[2], float(sys.argv[3])).run())

@@ -22,8 +22,6 @@ STREAMS = {
     "default.value.serde": "org.apache.kafka.common.serialization.Serdes$StringSerde",
     # Every step of every count is written.
     "statestore.cache.max.bytes": 0,
-    # On a slow machine, a purge could overtake the mirror, which then needs --accept-incomplete.
-    "repartition.purge.interval.ms": 3_600_000,
 }
 
 
@@ -39,49 +37,63 @@ def expect_output(clusters: Clusters, cluster: Endpoint, wanted: list[str]) -> N
     expect_same("results", sorted(values(cluster, "out")), sorted(wanted))
 
 
+def counts(lines: list[str]) -> list[str]:
+    """The results of WordCount."""
+    totals = Counter(" ".join(lines).split())
+    return [f"{word} {count + 1}" for word, total in totals.items() for count in range(total)]
+
+
+class WordCount:
+    """Runs WordCount.java on either cluster, with the same state directory."""
+
+    REPARTITION = "count-words-repartition"
+    TOPICS = ("in", "out", "count-words-changelog", REPARTITION)
+
+    def __init__(self, clusters: Clusters, settings: dict[str, object]) -> None:
+        self.clusters, self.settings = clusters, settings | {"state.dir": clusters.home / "state"}
+        classpath = programs.maven_project(programs.TESTS / "compatibility/clients" / "streams")
+        self.java = (*JAVA, f"-Djava.io.tmpdir={clusters.home}", "-cp", classpath)
+
+    def start(self, cluster: Endpoint) -> Path:
+        config = self.clusters.home / "streams.properties"
+        config.write_text(properties(self.settings | cluster.java()))
+        program = Path(__file__).with_name("WordCount.java")
+        return self.clusters.start_application("streams", *self.java, program, config)
+
+    def stop(self) -> None:
+        process = self.clusters.applications.pop("streams")
+        process.stdin.close()
+        expect("the job's exit code", process.wait(SECONDS), 0)
+
+
 def streams(clusters: Clusters) -> None:
     source, target, lines = clusters.source, clusters.target, []
-    classpath = programs.maven_project(programs.TESTS / "compatibility/clients" / "streams")
-    java = (*JAVA, f"-Djava.io.tmpdir={clusters.home}", "-cp", classpath)
-
-    def start(cluster: Endpoint) -> Path:
-        config = clusters.home / "streams.properties"
-        config.write_text(properties(STREAMS | cluster.java() | {"state.dir": clusters.home / "state"}))
-        return clusters.start_application("streams", *java, Path(__file__).with_name("WordCount.java"), config)
-
-    def stop() -> None:
-        job = clusters.applications.pop("streams")
-        job.stdin.close()
-        expect("the job's exit code", job.wait(SECONDS), 0)
-
-    def counts() -> list[str]:
-        totals = Counter(" ".join(lines).split())
-        return [f"{word} {count + 1}" for word, total in totals.items() for count in range(total)]
-
+    # On a slow machine, a purge could overtake the mirror, which then needs --accept-incomplete.
+    job = WordCount(clusters, STREAMS | {"repartition.purge.interval.ms": 3_600_000})
     clusters.create_topics("in", "out")
-    start(source)
+    job.start(source)
     begin_transaction(source, "in", ["aborted"] * PARTITIONS).abort_transaction(SECONDS)
     feed(source, lines)
-    expect_output(clusters, source, counts())
+    expect_output(clusters, source, counts(lines))
     clusters.create_link()
-    clusters.wait_mirroring("in", "out", "count-words-changelog", "count-words-repartition")
+    clusters.wait_mirroring(*WordCount.TOPICS)
     feed(source, lines)
-    expect_output(clusters, source, counts())
+    expect_output(clusters, source, counts(lines))
     feed(source, lines)
-    stop()
+    job.stop()
     feed(source, lines)
-    clusters.passed(f"Streams has stopped on Kafka, after {len(values(source, 'out'))} of {len(counts())} results")
+    clusters.passed(f"Streams has stopped on Kafka, after {len(values(source, 'out'))} of {len(counts(lines))} results")
 
     clusters.verify()
     clusters.promote()
     clusters.kafka.kill()
-    restored = start(target)
+    restored = job.start(target)
     feed(target, lines)
-    expect_output(clusters, target, counts())
-    stop()
-    expect_output(clusters, target, counts())
+    expect_output(clusters, target, counts(lines))
+    job.stop()
+    expect_output(clusters, target, counts(lines))
     expect("records restored from the changelog", restored.read_text().split(), ["0"] * PARTITIONS)
-    clusters.passed(f"Streams continues on Ottla with its state directory: {len(counts())} results, each once")
+    clusters.passed(f"Streams continues on Ottla with its state directory: {len(counts(lines))} results, each once")
 
 
 def flink(clusters: Clusters, fails_over: bool = False) -> None:

@@ -20,7 +20,8 @@ ROUND_SECONDS, RECORDS_PER_ROUND, KEYS = 0.2, 24, 60
 
 
 class Load:
-    def __init__(self, cluster: Endpoint) -> None:
+    def __init__(self, cluster: Endpoint, round_seconds: float = ROUND_SECONDS) -> None:
+        self.round_seconds = round_seconds
         self.settings = cluster.librdkafka() | {"enable.idempotence": True}
         self.acknowledged: dict[str, list[bytes]] = defaultdict(list)
         """The values in each uncompacted topic that a `read_committed` consumer must get."""
@@ -51,7 +52,7 @@ class Load:
     def write_plain(self) -> None:
         producers = {f"plain-{codec}": Producer(self.settings | {"compression.type": codec}) for codec in CODECS}
         producers |= dict.fromkeys(("trimmed", "append-time", "compacted"), producers["plain-lz4"])
-        while not self.stopping.wait(ROUND_SECONDS):
+        while not self.stopping.wait(self.round_seconds):
             for topic, producer in producers.items():
                 self.send_round(producer, topic, "plain", on_delivery=self.on_delivery)
             expect("unsent records", sum(producer.flush(2 * SECONDS) for producer in producers.values()), 0)
@@ -68,7 +69,7 @@ class Load:
                 self.send_round(producer, "compacted-transactional", writer)
                 sent = {topic: self.send_round(producer, topic, writer) for topic in TRANSACTIONAL}
                 expect("unsent records", producer.flush(2 * SECONDS), 0)
-                self.stopping.wait(ROUND_SECONDS)
+                self.stopping.wait(self.round_seconds)
                 if self.rounds[writer] % 3 == 1:
                     producer.abort_transaction(2 * SECONDS)
                 else:

@@ -12,7 +12,7 @@ from harness.table import expect
 from harness.wire import CODECS, EARLIEST, Batch, Wire
 
 from .clusters import PARTITIONS, SECONDS, Clusters, Endpoint, guide, properties
-from .load import COMPACTED, PLAIN, TOPICS, TRANSACTIONAL, Load
+from .load import COMPACTED, PLAIN, ROUND_SECONDS, TOPICS, TRANSACTIONAL, Load
 from .records import Record, begin_transaction, expect_same, read, write_one
 
 MIRRORS = (*TOPICS, "grown", "added")
@@ -38,15 +38,21 @@ def commit(cluster: Endpoint, offsets: list[int]) -> None:
     expect("commit errors", [it.error for it in results], [None] * PARTITIONS)
 
 
-def fill_source(clusters: Clusters) -> Load:
-    clusters.create_topics(*PLAIN, *TRANSACTIONAL, "trimmed", "grown", "test-excluded")
+def start_load(clusters: Clusters, round_seconds: float = ROUND_SECONDS) -> Load:
+    clusters.create_topics(*PLAIN, *TRANSACTIONAL, "trimmed")
     clusters.create_topics("append-time", options="--config message.timestamp.type=LogAppendTime")
     eager = "--config cleanup.policy=compact --config segment.ms=2000 --config min.cleanable.dirty.ratio=0.01"
     clusters.create_topics(*COMPACTED, options=eager)
-    clusters.on_kafka("ottla acl allow --principal former --operation Read --topic orders")
-    load = Load(clusters.source)
+    load = Load(clusters.source, round_seconds)
     clusters.stack.callback(load.stop)
     wait_for_writes(clusters, load)
+    return load
+
+
+def fill_source(clusters: Clusters) -> Load:
+    clusters.create_topics("grown", "test-excluded")
+    clusters.on_kafka("ottla acl allow --principal former --operation Read --topic orders")
+    load = start_load(clusters)
 
     def has_gaps(topic: str) -> bool:
         return any(a.next_offset < b.base_offset for a, b in pairwise(batches(clusters.source, topic)))
@@ -96,8 +102,7 @@ def change_source(clusters: Clusters) -> None:
 
 
 def kill_ottla_broker(clusters: Clusters, load: Load) -> None:
-    """Kills the controller leader, which runs the syncs."""
-    victim = max(clusters.ottla.ids, key=lambda it: clusters.ottla.brokers[it].metric("ottla_cluster_controller"))
+    victim = clusters.ottla_controller()
     clusters.ottla.brokers[victim].kill()
     wait_for_writes(clusters, load)
     clusters.wait_mirroring(*MIRRORS)
@@ -170,10 +175,10 @@ def latest(records: list[Record]) -> list[Record]:
     return sorted({(it.partition, it.key): it for it in records}.values())
 
 
-def compare(clusters: Clusters, load: Load) -> str:
+def compare(clusters: Clusters, load: Load, topics: tuple[str, ...] = MIRRORS) -> str:
     sides = (clusters.source, clusters.target)
-    source, mirror = (read(side, *MIRRORS) for side in sides)
-    for topic in MIRRORS:
+    source, mirror = (read(side, *topics) for side in sides)
+    for topic in topics:
         view = latest if topic in COMPACTED else list
         assert source[topic], f"{topic} is empty"
         expect_same(f"records of {topic}", view(mirror[topic]), view(source[topic]))

@@ -17,18 +17,24 @@ from harness import programs
 from harness.brokers import Kafka, Ottla, free_port, ottla_binary
 
 KAFKA_VERSION = "4.4.0"
+SOURCE_VERSIONS = {"2.8": "2.8.2", "3.9": "3.9.1", "4.4": KAFKA_VERSION}
 GUIDE = programs.TESTS.parent / "docs" / "guides" / "migrate-from-kafka.md"
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule"
 SECONDS = 120
 
 
-def install() -> None:
-    environment = os.environ | {"KAFKA_VERSION": KAFKA_VERSION}
+def install(version: str = KAFKA_VERSION) -> None:
+    environment = os.environ | {"KAFKA_VERSION": version}
     subprocess.run([programs.KAFKA, "classpath"], check=True, stdout=subprocess.DEVNULL, env=environment)
 
 
-def select_kafka() -> None:
-    os.environ["KAFKA_VERSION"] = KAFKA_VERSION
+def install_sources() -> None:
+    for version in SOURCE_VERSIONS.values():
+        install(version)
+
+
+def select_kafka(version: str = KAFKA_VERSION) -> None:
+    os.environ["KAFKA_VERSION"] = version
     # benches/kafka chooses the garbage collector.
     os.environ["JDK_JAVA_OPTIONS"] = " ".join(option for option in programs.QUICK_JVM if "GC" not in option)
 
