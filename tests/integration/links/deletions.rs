@@ -101,6 +101,22 @@ fn a_held_record_of_an_unfinished_transaction_is_not_read_as_committed() {
 }
 
 #[test]
+fn held_records_are_not_compacted() {
+    let pair = pair_with_a_hold();
+    let Pair { source, target, .. } = &pair;
+    run(
+        source,
+        "topic alter orders --set cleanup.policy=compact,delete",
+    );
+    // A restarted link syncs at once.
+    run(target, "link pause old");
+    run(target, "link resume old");
+    await_output(target, "topic describe orders", "compact,delete");
+    run(target, "topic compact orders --no-wait");
+    await_output(target, "topic describe orders", "mirror's hold");
+}
+
+#[test]
 fn a_promotion_keeps_the_held_records() {
     let pair = pair_with_a_hold();
     let promote = "link promote old --all --accept-incomplete --apply --wait 120";

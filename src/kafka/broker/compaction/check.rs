@@ -290,6 +290,12 @@ impl CompactionCheck {
             return Ok(Some("`ottla cluster upgrade`"));
         }
 
+        // The newer records may come from a source that has lost the held ones.
+        if self.replica.mirror_state().hold.is_some() {
+            self.last.requests = requests;
+            return Ok(Some("the end of its mirror's hold"));
+        }
+
         // Rate-limit overdue passes, so that records that arrive with old timestamps, as in an
         // import, do not trigger a pass on every check.
         let pause = Duration::from_millis(config.max_lag_ms.unsigned_abs() / 2);
