@@ -111,12 +111,14 @@ def change_leaders(clusters: Clusters, applications: Applications) -> None:
 
 
 def promote(clusters: Clusters) -> str:
-    """Returns the option that the guide allows for a repartition topic, if it was needed."""
+    """Returns the name of the step that the guide allows for a repartition topic, if it was needed."""
     progress = {it["topic"]: it["progress"] for it in clusters.status()["mirrors"]}
     incomplete = {topic for topic, it in progress.items() if it["missed_offsets"] or it["held_offsets"]}
     expect("incomplete mirrors", incomplete - {WordCount.REPARTITION}, set())
-    option = "--accept-incomplete" if incomplete else ""
-    clusters.sh(f"{command('Cut over', 'link promote')} {PATIENCE} {option}")
+    option = "link release" if incomplete else ""
+    if incomplete:
+        clusters.sh(f"ottla link release old --topics {WordCount.REPARTITION} --apply --profile ottla.properties")
+    clusters.sh(f"{command('Cut over', 'link promote')} {PATIENCE}")
     expect("states", {it["progress"]["state"] for it in clusters.status()["mirrors"]}, {"promoted"})
     expect("a fenced write", write_one(clusters.source, "orders"), "TOPIC_AUTHORIZATION_FAILED")
     return option
