@@ -138,6 +138,18 @@ fn decide(
 ) -> Result<(Vec<Record>, Vec<String>)> {
     let id = Text::from(group);
     let present = metadata.queues().settings(&id).cloned().unwrap_or_default();
+    // Another cluster's retry limit or time to live must not discard the records of a queue that runs here.
+    let is_standby =
+        |topic| (metadata.links().unpromoted(topic)).is_some_and(|it| it.link == link.name);
+    if !metadata.queues().topics_of(&id).all(is_standby) {
+        let differs = source
+            .iter()
+            .any(|(name, value)| present.values.get(name) != Some(value));
+        let warning = format!(
+            "group {group} is in use here, so it keeps its own configs, which differ from the source's"
+        );
+        return Ok((Vec::new(), Vec::from_iter(differs.then_some(warning))));
+    }
     let subject = (SettingKind::GroupConfig, group);
     let plan = Plan::new(subject, [source, &present.values], synced, reach);
     let mut values = present.values.clone();

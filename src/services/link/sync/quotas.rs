@@ -61,8 +61,10 @@ pub(crate) async fn sync(
     let runtime = environment.runtime(&link.name);
     let _alone = runtime.settings_sync.lock().await;
     let reach = environment.read(|it| Reach::of(it, link));
-    if reach == Reach::Nothing {
-        return Ok(Vec::new());
+    // Any quota may apply to a client that has moved here, and one at the source may be meant to stop it.
+    if matches!(reach, Reach::NoRemovals | Reach::Nothing) {
+        let why = || "quotas are no longer synced, because a topic has been promoted".to_owned();
+        return Ok(Vec::from_iter((reach == Reach::NoRemovals).then(why)));
     }
     let links = SourceLinks::read(client).await?;
     if let Some(why) = links.conflict(environment, "--sync-quotas", |it| it.sync_quotas) {
@@ -81,6 +83,18 @@ pub(crate) async fn sync(
     };
 
     let synced = environment.read(|it| settings::synced(it, link, SettingKind::Quota));
+    if reach == Reach::Reversed {
+        let local =
+            environment.read(|it| Vec::from_iter(it.access().quotas.0.keys().map(subject_of)));
+        let only_here = local
+            .into_iter()
+            .filter(|it| !source.contains_key(it) && !synced.contains_key(it));
+        warnings.extend(only_here.map(|it| {
+            format!(
+                "{it} has quotas here but not at the source; delete them if they were removed there"
+            )
+        }));
+    }
     let subjects = Vec::from_iter(BTreeSet::from_iter(source.keys().chain(synced.keys())));
     let (no_values, none_synced) = (Values::new(), BTreeMap::new());
     for subjects in subjects.chunks(ENTITIES_PER_ENTRY) {

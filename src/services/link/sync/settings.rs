@@ -14,6 +14,8 @@ use crate::source_records;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reach {
     Everything,
+    /// This cluster was the source before, so its own settings are the outdated ones.
+    Reversed,
     /// Applications have begun to move here, and the source may be being dismantled.
     NoRemovals,
     /// They all have moved. If the source now follows this cluster, a removal here would come back.
@@ -23,10 +25,12 @@ pub(super) enum Reach {
 impl Reach {
     pub(super) fn of(metadata: &ClusterMetadata, link: &Link) -> Self {
         let is_promoted = |phase| matches!(phase, MirrorPhase::Promoting | MirrorPhase::Promoted);
-        let mirrors = metadata.links().mirrors_of(&link.name);
-        let promoted = mirrors.map(|(_, it)| is_promoted(it.phase()));
+        let mirrors = || metadata.links().mirrors_of(&link.name);
+        let is_reversed = mirrors().any(|(_, it)| it.reversal.is_some() && !it.is_placeholder);
+        let promoted = mirrors().map(|(_, it)| is_promoted(it.phase()));
         let promoted = BTreeSet::from_iter(promoted.chain(link.retired.iter().map(|_| true)));
         match (promoted.contains(&true), promoted.contains(&false)) {
+            (false, _) if is_reversed => Self::Reversed,
             (false, _) => Self::Everything,
             (true, true) => Self::NoRemovals,
             (true, false) => Self::Nothing,
@@ -72,13 +76,14 @@ impl Plan {
             let is_untouched = before.and_then(|it| it.value.as_ref()) == ours;
             let is_added = before.map_or(ours.is_none(), |it| it.is_added);
             let is_removed_here = ours.is_none() && !is_untouched;
+            let is_outdated = reach == Reach::Reversed && before.is_none();
             match (reach, before) {
                 (Reach::Nothing, _) => continue,
                 (Reach::NoRemovals, Some(_)) if theirs.is_none() || is_removed_here => continue,
                 _ if theirs == ours => {}
                 _ if theirs.is_none() && !(is_added && is_untouched) => {}
                 // As with an ACL, what is removed here on a standby comes back.
-                _ if is_untouched || ours.is_none() => {
+                _ if is_untouched || ours.is_none() || is_outdated => {
                     _ = plan.changes.insert(name.clone(), theirs.cloned())
                 }
                 _ => {
@@ -112,7 +117,7 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
-    use Reach::{Everything, NoRemovals, Nothing};
+    use Reach::{Everything, NoRemovals, Nothing, Reversed};
 
     use super::*;
 
@@ -135,6 +140,8 @@ mod tests {
             (NoRemovals, Some("2"), Some("1"), added, "set 2, remember"),
             (NoRemovals, Some("2"), Some("3"), added, "keep"),
             (NoRemovals, None, Some("1"), added, ""),
+            (Reversed, Some("2"), Some("1"), None, "set 2, remember"),
+            (Reversed, Some("2"), Some("3"), added, "keep"),
             (Nothing, Some("1"), None, None, ""),
         ] {
             let values =
