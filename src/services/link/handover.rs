@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::environment::Environment;
 use crate::fetch::holds;
+use crate::source_records;
 use crate::tracker::incompleteness;
 
 /// The source's epoch may still rise before its last client has moved.
@@ -209,6 +210,7 @@ impl Leader<'_> {
             .update(self.replica.id(), |it| it.settled())
             .unwrap_or_default();
         let lacks_records = (limits.is_reversed && seen.starts_before(marks.log_start))
+            || source_records::is_orphan(self.environment, self.replica.id().topic)
             || seen
                 .fault
                 .is_some_and(|it| it.0.state == MirrorState::SourceDeleted);

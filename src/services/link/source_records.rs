@@ -3,13 +3,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_admin_client::links::view::Whom;
 use ottla_admin_client::links::{LinkStatus, MirrorState, UnmirroredState, UnmirroredTopic};
 use ottla_base::ids::{PartitionId, TopicId};
-use ottla_state::links::{Link, LinkChange, SourceChange, SourceRecords, SourceState, SourceTopic};
+use ottla_client::Client;
+use ottla_state::links::{
+    Link, LinkChange, MirrorPhase, SourceChange, SourceRecords, SourceState, SourceTopic,
+};
 use ottla_state::metadata::{ClusterMetadata, Record};
 
 use crate::environment::{Environment, check_unchanged};
 use crate::error::Result;
+use crate::source::SourceTopics;
 
 const TOPICS_PER_ENTRY: usize = 1_000;
 /// How often an unchanged listing is stored again, for its time.
@@ -29,12 +34,28 @@ pub(crate) fn change(link: &str, change: SourceChange) -> Record {
 }
 
 /// Returns the record that accompanies the creation of a mirror.
-pub(crate) fn of_new_mirror(link: &str, name: &str, id: &[u8], partitions: usize) -> Record {
+pub(crate) fn of_new_mirror(
+    metadata: &ClusterMetadata,
+    link: &str,
+    (name, id): (&str, &[u8]),
+    partitions: usize,
+) -> Record {
+    // The synced offsets of other topics relied on the records of an earlier mirror.
+    let earlier = metadata
+        .links()
+        .source(link)
+        .and_then(|it| it.topics.get(name));
+    let is_left_out = earlier.is_some_and(|it| it.state() == SourceState::Mirrored)
+        && metadata
+            .links()
+            .get(link)
+            .is_some_and(|it| it.syncs_offsets);
     let topics = vec![SourceTopic {
         name: name.to_owned(),
         id: id.to_vec(),
         initial_partitions: partitions.try_into().unwrap_or(u32::MAX),
         state: SourceState::Mirrored.into(),
+        is_left_out,
         ..Default::default()
     }];
     change(
@@ -65,6 +86,11 @@ fn next_record(
             ..new()
         }),
         (None, Some(it), _) if is_retired => Some(it.clone()),
+        // It was retired below cluster version 17, so its ends are unknown.
+        (None, None, _) if is_retired => Some(SourceTopic {
+            state: SourceState::Retired.into(),
+            ..new()
+        }),
         (None, _, None) => None,
         (None, _, Some(Listed { cause: None, .. })) => Some(new()),
         (
@@ -99,7 +125,11 @@ pub(crate) async fn store_listing(
         check_unchanged(metadata, link)?;
         let stored = metadata.links().source(&link.name).unwrap_or(&none);
         let (mut next, mut is_complete) = (SourceChange::default(), true);
-        for name in BTreeSet::from_iter(listing.keys().chain(stored.topics.keys())) {
+        let names = listing
+            .keys()
+            .chain(stored.topics.keys())
+            .chain(&link.retired);
+        for name in BTreeSet::from_iter(names) {
             let before = stored.topics.get(name);
             let local = (
                 mirrored_partitions(metadata, &link.name, name),
@@ -143,6 +173,72 @@ pub(crate) async fn edit(
     environment.commit_if_needed(&decide).await
 }
 
+/// Stores which mirrors have lost their topic at the source.
+pub(crate) async fn store_deletions(
+    environment: &Environment,
+    link: &Link,
+    client: &mut Client,
+    all: &SourceTopics,
+) -> Result<()> {
+    let mirrors = environment.mirrors_in(&link.name, MirrorPhase::Mirroring);
+    // A listing also omits the topics that the link's user may not describe, so those are asked for.
+    let doubtful = Vec::from_iter(
+        mirrors
+            .iter()
+            .filter(|it| all.origin_of(it).is_err())
+            .cloned(),
+    );
+    let named = match doubtful.is_empty() || !environment.has_source_records() {
+        true => None,
+        false => Some(SourceTopics::of(environment, client, &doubtful, Whom::Any).await?),
+    };
+    let is_deleted = |it| match all
+        .origin_of(it)
+        .or_else(|_| named.as_ref().unwrap_or(all).origin_of(it))
+    {
+        Ok(_) => Some(false),
+        Err(fault) => (fault.state == MirrorState::SourceDeleted).then_some(true),
+    };
+    let known = BTreeMap::from_iter(
+        mirrors
+            .iter()
+            .filter_map(|it| Some((&it.name, is_deleted(it)?))),
+    );
+    let mark = |it: &SourceTopic| {
+        let is_deleted = *known.get(&it.name).filter(|new| **new != it.is_deleted)?;
+        Some(SourceTopic {
+            is_deleted,
+            ..it.clone()
+        })
+    };
+    edit(environment, &link.name, &mark).await
+}
+
+/// Returns whether a mirror's topic was deleted at the source, or has never been fetched from it.
+pub(crate) fn is_orphan(environment: &Environment, topic: TopicId) -> bool {
+    let is_orphan = |metadata: &ClusterMetadata| {
+        let (mirror, name) = (
+            metadata.links().mirror(topic)?,
+            &metadata.topic_by_id(topic)?.name,
+        );
+        let record = metadata
+            .links()
+            .source(&mirror.link)
+            .and_then(|it| it.topics.get(name));
+        Some(mirror.is_placeholder || record.is_some_and(|it| it.is_deleted))
+    };
+    environment.read(is_orphan) == Some(true)
+}
+
+/// Returns whether the records replace the controller leader's memory.
+pub(crate) fn are_complete(environment: &Environment, link: &str) -> bool {
+    environment.read(|it| {
+        it.links()
+            .source(link)
+            .is_some_and(|it| it.listed_at.is_some())
+    })
+}
+
 /// Returns whether the source added a partition after its mirror was created.
 pub(crate) fn is_added(environment: &Environment, id: PartitionId) -> bool {
     let initial = environment.read(|metadata| {
@@ -164,15 +260,26 @@ pub(crate) fn describe(metadata: &ClusterMetadata, status: &mut LinkStatus) {
     };
     status.listed_time_ms = records.listed_at.map(|it| it.0);
     for mirror in &mut status.mirrors {
-        let is_left_out = records
-            .topics
-            .get(&mirror.topic)
-            .is_some_and(|it| it.is_left_out);
+        let record = records.topics.get(&mirror.topic);
+        let is_left_out = record.is_some_and(|it| it.is_left_out);
+        let is_unaware = matches!(
+            mirror.progress.state,
+            MirrorState::Starting | MirrorState::Waiting | MirrorState::Paused
+        );
+        if is_unaware && record.is_some_and(|it| it.is_deleted) {
+            mirror.progress.state = MirrorState::SourceDeleted;
+            mirror.progress.problem = Some(
+                "the source had deleted or re-created the topic when it was last seen".to_owned(),
+            );
+        }
         // A promotion syncs exact offsets, but a failover keeps these.
         let is_exact = mirror.progress.state == MirrorState::Promoted && mirror.failover.is_empty();
         mirror.is_left_out = is_left_out && !is_exact;
     }
-    let without = (records.topics.values()).filter(|it| status.mirror(&it.name).is_none());
+    let without = (records.topics.values()).filter(|it| {
+        mirrored_partitions(metadata, &status.name, &it.name).is_none()
+            || status.mirror(&it.name).is_none()
+    });
     let unmirrored = without.map(|it| UnmirroredTopic {
         topic: it.name.clone(),
         state: match it.state() {

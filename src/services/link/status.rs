@@ -78,7 +78,7 @@ pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
             false => unmirrored::local_warning(environment, link, |_| true),
         },
     };
-    match environment.has_source_records() {
+    match source_records::are_complete(environment, &link.name) {
         true => environment.read(|it| source_records::describe(it, &mut status)),
         false => unmirrored::take_last_seen(&mut status, environment.now()),
     }

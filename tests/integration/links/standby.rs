@@ -50,6 +50,45 @@ fn group_configs_and_quotas_follow_the_source_and_local_ones_stay() {
 }
 
 #[test]
+fn a_queue_that_runs_here_does_not_get_the_configs_of_its_namesake() {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(
+        source,
+        "queue config workers --set share.record.ttl.ms=54321",
+    );
+    run(target, "topic create jobs --partitions 1");
+    run(
+        target,
+        "queue reset workers --topic jobs --to start --apply",
+    );
+    run(target, "link create old --topics orders");
+    await_output(target, "link describe old", "workers is in use here");
+    assert!(!run(target, "queue config workers").contains("54321"));
+}
+
+#[test]
+fn a_deletion_at_the_source_is_remembered_after_a_restart() {
+    let mut pair = Pair::start();
+    run(&pair.target, "link create old --topics .*");
+    pair.await_equal();
+    run(&pair.source, "topic delete orders");
+    // Once this has a mirror, the link has also seen the deletion.
+    run(&pair.source, "topic create later --partitions 1");
+    await_output(&pair.target, "link describe old", "later");
+
+    pair.source.kill();
+    pair.target.kill_and_restart();
+    await_output(&pair.target, "link describe old", "source-deleted");
+    assert_fails(
+        &pair.target,
+        "link failover old --all --apply",
+        0,
+        "had stopped",
+    );
+}
+
+#[test]
 fn a_synced_offset_is_removed_once_the_source_no_longer_has_it() {
     let pair = Pair::start();
     let Pair { source, target, .. } = &pair;

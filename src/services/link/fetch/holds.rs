@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use super::append::{self, COMMITS_AT_ONCE};
 use crate::environment::Environment;
 use crate::runtime::LinkRuntime;
+use crate::source_records;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
@@ -34,7 +35,10 @@ pub(super) async fn run(environment: &Environment, runtime: &LinkRuntime, link: 
             let Some(hold) = replica.mirror_state().hold else {
                 continue;
             };
-            let Some(retention_ms) = retention_ms(&replica) else {
+            // A mirror that has stopped keeps all its records.
+            let has_stopped = source_records::is_orphan(environment, id.topic)
+                || replica.mirror_state().divergence.is_some();
+            let Some(retention_ms) = retention_ms(&replica).filter(|_| !has_stopped) else {
                 continue;
             };
             let at = match known.remove(&(id, hold.end)) {

@@ -94,6 +94,8 @@ pub(super) async fn decide(
             warnings(&link, &options, &topics, &outcome, status),
         ]
         .concat();
+    } else {
+        outcome.warnings = status.standing_warnings();
     }
     let local = unmirrored::local_warning(environment, &link, |it| wanted.matches(it));
     outcome.warnings.extend(local);

@@ -69,7 +69,7 @@ async fn unconfigured_queues(
     warnings
 }
 
-/// Keeps the topics whose promotion has not begun since they were read. The caller holds the lock.
+/// Keeps the topics whose promotion has not begun since they were read. A commit must hold the lock.
 fn still_mirroring(
     environment: &Environment,
     topics: &[MirroredTopic],
@@ -143,8 +143,10 @@ impl OffsetSync {
             return fail_with_any(errors).map(|()| None);
         };
 
+        let same = still_mirroring(environment, &due.topics);
         let mark = |it: &SourceTopic| {
-            let is_left_out = behind.contains(&it.name);
+            let is_proven = due.running.contains(&it.name) && same.contains_key(&it.name);
+            let is_left_out = behind.contains(&it.name) || (it.is_left_out && !is_proven);
             let follows = (status.mirror(&it.name)).is_some_and(|it| it.promoted_at.is_empty());
             (follows && it.is_left_out != is_left_out).then(|| SourceTopic {
                 is_left_out,

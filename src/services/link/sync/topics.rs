@@ -182,6 +182,7 @@ pub(crate) async fn sync(
         (name, Listed { id, cause })
     });
     source_records::store_listing(environment, link, &listing.collect()).await?;
+    source_records::store_deletions(environment, link, client, source).await?;
     let mut problems = Vec::from_iter(problems.into_values());
 
     // A mirror must not be readable before its DENY ACLs are here.
@@ -223,8 +224,27 @@ pub(crate) async fn sync(
         .retired
         .iter()
         .filter(|it| source.0.topics.contains_key(*it));
+    let is_watched = |name: &String| {
+        environment.read(|it| {
+            Some(
+                !it.links()
+                    .source(&link.name)?
+                    .topics
+                    .get(name)?
+                    .ends
+                    .is_empty(),
+            )
+        }) == Some(true)
+    };
     let warnings = retired.map(|it| {
-        format!("topic {it} was deleted here after its promotion, so it is not mirrored again")
+        format!(
+            "topic {it} was deleted here after its promotion, so it is not mirrored again{}",
+            if is_watched(it) {
+                ""
+            } else {
+                ", and writes to its source are not reported"
+            }
+        )
     });
     let later = (left > 0).then(|| format!("{} yet to be created", counted(left, "mirror")));
     refuse_any(problems).map(|()| warnings.chain(later).collect())
@@ -400,7 +420,12 @@ fn creation(
                     if metadata.has_source_records() {
                         let (link, id) = (&mirror.link, &mirror.source_topic);
                         let partitions = topic.partitions.try_into().unwrap_or(0);
-                        records.push(source_records::of_new_mirror(link, name, id, partitions));
+                        records.push(source_records::of_new_mirror(
+                            metadata,
+                            link,
+                            (name, id),
+                            partitions,
+                        ));
                     }
                 }
                 Err(why) => problems.push(format!("cannot create topic {name}: {why}")),

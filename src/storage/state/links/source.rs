@@ -32,6 +32,9 @@ pub struct SourceTopic {
     /// The number of offsets that were written at the source after those.
     #[prost(int64, tag = "8")]
     pub late_offsets: i64,
+    /// Whether the last listing lacked the topic that its mirror was created from.
+    #[prost(bool, tag = "9")]
+    pub is_deleted: bool,
 }
 
 /// Whether a topic of the source has a mirror.
