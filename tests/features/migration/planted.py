@@ -59,6 +59,7 @@ def definitions(clusters: Clusters) -> None:
         ottla acl deny --principal shop --operation write --topic payments
         ottla acl allow --principal auditor --operation describe DescribeConfigs --cluster --topic '*' --group '*'
         ottla acl allow --principal auditor --operation describe --transactional-id '*'
+        ottla acl allow --principal auditor --operation read --topic '*'
         ottla quota set --principal shop --producer-byte-rate 10000000
         ottla quota set --principal shop --default-client-id --consumer-byte-rate 20000000
     """)
