@@ -29,6 +29,8 @@ impl World {
                 .value
                 .map(|it| model.is_committed[it] && !model.force_aborted.contains(&it))
             {
+                // The source may have deleted the commit marker too, before it was mirrored.
+                Some(true) if model.may_be_incomplete && offset < model.trimmed(partition) => {}
                 Some(true) => assert!(entry.is_visible, "committed-hidden: at {at:?}"),
                 Some(false) => assert!(!entry.is_visible, "aborted-read: at {at:?}"),
                 None => {}

@@ -39,6 +39,9 @@ pub async fn leader(world: &World) {
     world
         .until("mirror-stuck: it follows a deposed leader", has_all)
         .await;
+    world.check_records(&world.target).await;
+    // Otherwise the checks themselves could still read from it.
+    world.inject(Kill, deposed..deposed + 1);
     world.heal().await;
     world.check_equal().await;
     world.request_promotion(&world.target, true).await;

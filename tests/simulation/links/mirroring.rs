@@ -57,7 +57,7 @@ pub async fn with_faults(world: &World) {
     ]);
     select(clients, world.follow().boxed_local()).await;
 
-    resync_if_stopped(world).await;
+    confirm_trims(world).await;
     world.check_equal().await;
     world.promote(&world.target).await;
     assert!(world.is_group_synced().await, "offset-not-synced");
@@ -66,8 +66,9 @@ pub async fn with_faults(world: &World) {
     world.check_promoted().await;
 }
 
-/// A mirror stops if a trim has passed its last batch while it was disconnected.
-async fn resync_if_stopped(world: &World) {
+/// If a trim has passed a mirror's last batch while it was disconnected, the mirror holds its
+/// records. Below cluster version 17, it stops.
+async fn confirm_trims(world: &World) {
     let (mut source, mut target) = (Client::new(&world.source), Client::new(&world.target));
     for partition in world.partitions() {
         let is_equal = async || {
@@ -81,6 +82,9 @@ async fn resync_if_stopped(world: &World) {
                     );
                 }
                 change(&world.target, Action::Resync(vec![TOPIC.into()]), false).await;
+            }
+            if (world.mirror().await).is_some_and(|it| it.progress.held_offsets > 0) {
+                change(&world.target, Action::Release(vec![TOPIC.into()]), false).await;
             }
             source.offsets(partition).await == target.offsets(partition).await
         };
