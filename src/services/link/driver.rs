@@ -13,13 +13,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::environment::Environment;
 use crate::error::{Error, Result, fail_with_any};
-use crate::promotion;
 use crate::runtime::LinkRuntime;
 use crate::source::SourceTopics;
 use crate::sync::offset_rounds::{OffsetSync, SYNC_INTERVAL};
 use crate::sync::{
     acls, configs, group_configs, local_offsets, placeholders, quotas, schemas, topics,
 };
+use crate::{promotion, source_records};
 
 /// The least pause between the rounds of a task, however long they take.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -69,6 +69,11 @@ impl Task {
             Self::Quotas => "quotas",
             Self::Watch => "watch",
         }
+    }
+
+    /// Returns whether its warnings are stored, because a failover needs them when the source is gone.
+    const fn outlasts_source(self) -> bool {
+        !matches!(self, Self::Topics | Self::Watch)
     }
 
     /// Returns the time between two rounds that succeed. What is large and rarely changes is read less often.
@@ -277,9 +282,19 @@ impl Worker<'_> {
             // One report of an unreachable source is enough.
             Err(_) => return Ok(None),
         };
+        if matches!(
+            task,
+            Task::Configs | Task::Acls | Task::GroupConfigs | Task::Quotas
+        ) {
+            // These ask one broker, which must not be one that has lost its controller.
+            SourceTopics::read(environment, client, Some(&[]), Whom::InTurn(round)).await?;
+        }
         let warnings = match task {
             Task::Topics => Box::pin(sync_topics(environment, link, client, round)).await?,
-            Task::Offsets => return Box::pin(self.offsets.step(environment, link, client)).await,
+            Task::Offsets => match Box::pin(self.offsets.step(environment, link, client)).await? {
+                Some(warnings) => warnings,
+                None => return Ok(None),
+            },
             Task::Configs => {
                 let mirrors = environment.mirrors_in(&link.name, MirrorPhase::Mirroring);
                 Box::pin(configs::sync(environment, link, client, &mirrors)).await?
@@ -291,6 +306,9 @@ impl Worker<'_> {
                 Box::pin(promotion::watch::run(environment, link, client, &watched)).await?
             }
         };
+        if task.outlasts_source() {
+            source_records::store_warnings(environment, link, task.name(), &warnings).await?;
+        }
         Ok(Some(warnings))
     }
 }

@@ -4,19 +4,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin_client::links::view::Whom;
-use ottla_admin_client::links::{LinkStatus, MirrorState, UnmirroredState, UnmirroredTopic};
+use ottla_admin_client::links::{
+    LinkStatus, MirrorState, SyncStatus, UnmirroredState, UnmirroredTopic,
+};
 use ottla_base::ids::{PartitionId, TopicId};
 use ottla_client::Client;
 use ottla_state::links::{
     Link, LinkChange, MirrorPhase, SourceChange, SourceRecords, SourceState, SourceTopic,
+    TaskWarnings,
 };
 use ottla_state::metadata::{ClusterMetadata, Record};
 
 use crate::environment::{Environment, check_unchanged};
-use crate::error::Result;
+use crate::error::{Result, abridged};
 use crate::source::SourceTopics;
 
 const TOPICS_PER_ENTRY: usize = 1_000;
+const TEXT_CHARS_MAX: usize = 500;
 /// How often an unchanged listing is stored again, for its time.
 const LISTING_INTERVAL_MS: i64 = 300_000;
 
@@ -101,7 +105,7 @@ fn next_record(
             }),
         ) => Some(SourceTopic {
             state: SourceState::Blocked.into(),
-            cause: cause.chars().take(500).collect(),
+            cause: cause.chars().take(TEXT_CHARS_MAX).collect(),
             ..new()
         }),
     }
@@ -214,6 +218,31 @@ pub(crate) async fn store_deletions(
     edit(environment, &link.name, &mark).await
 }
 
+/// Stores a task's warnings if they have changed.
+pub(crate) async fn store_warnings(
+    environment: &Environment,
+    link: &Link,
+    task: &str,
+    warnings: &[String],
+) -> Result<()> {
+    let cut = |it: String| it.chars().take(TEXT_CHARS_MAX).collect();
+    let lines = Vec::from_iter(abridged(warnings.to_vec()).into_iter().map(cut));
+    let decide = |metadata: &ClusterMetadata| {
+        check_unchanged(metadata, link)?;
+        let stored = (metadata.links().source(&link.name)).and_then(|it| it.warnings.get(task));
+        let is_new = stored.map_or(&[][..], |it| &it.lines) != lines;
+        let (task, lines) = (task.to_owned(), lines.clone());
+        let next = SourceChange {
+            warnings: vec![TaskWarnings { task, lines }],
+            ..Default::default()
+        };
+        Ok(Vec::from_iter(
+            (is_new && metadata.has_source_records()).then(|| change(&link.name, next)),
+        ))
+    };
+    environment.commit_if_needed(&decide).await
+}
+
 /// Returns whether a mirror's topic was deleted at the source, or has never been fetched from it.
 pub(crate) fn is_orphan(environment: &Environment, topic: TopicId) -> bool {
     let is_orphan = |metadata: &ClusterMetadata| {
@@ -254,11 +283,29 @@ pub(crate) fn is_added(environment: &Environment, id: PartitionId) -> bool {
 }
 
 /// Adds what the records say to a status.
-pub(crate) fn describe(metadata: &ClusterMetadata, status: &mut LinkStatus) {
+pub(crate) fn describe(metadata: &ClusterMetadata, status: &mut LinkStatus, now: i64) {
     let Some(records) = metadata.links().source(&status.name) else {
         return;
     };
     status.listed_time_ms = records.listed_at.map(|it| it.0);
+    let settings = &status.settings;
+    for stored in records.warnings.values().filter(|it| !it.lines.is_empty()) {
+        let is_on = match stored.task.as_str() {
+            "offsets" => settings.sync_offsets,
+            "acls" => settings.sync_acls,
+            "group-configs" => settings.sync_group_configs,
+            "quotas" => settings.sync_quotas,
+            _ => Some(true),
+        };
+        if is_on == Some(true) {
+            let idle = SyncStatus {
+                age_ms: (now - status.listed_time_ms.unwrap_or(now)).max(0),
+                ..Default::default()
+            };
+            let task = status.syncs.entry(stored.task.clone()).or_insert(idle);
+            task.warnings.clone_from(&stored.lines);
+        }
+    }
     for mirror in &mut status.mirrors {
         let record = records.topics.get(&mirror.topic);
         let is_left_out = record.is_some_and(|it| it.is_left_out);

@@ -78,11 +78,12 @@ pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
             false => unmirrored::local_warning(environment, link, |_| true),
         },
     };
+    let now = environment.now();
     match source_records::are_complete(environment, &link.name) {
-        true => environment.read(|it| source_records::describe(it, &mut status)),
-        false => unmirrored::take_last_seen(&mut status, environment.now()),
+        true => environment.read(|it| source_records::describe(it, &mut status, now)),
+        false => unmirrored::take_last_seen(&mut status, now),
     }
-    add_standing_warnings(&mut status, environment.now());
+    add_standing_warnings(&mut status, now);
     status
 }
 

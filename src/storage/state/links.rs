@@ -11,5 +11,5 @@ pub use failover::{
 pub use records::{Link, LinkChange, Mirror, MirrorPhase, ProducerIdRange, SchemaSync};
 pub use registry::LinkRegistry;
 pub use source::{
-    SettingKind, SourceChange, SourceRecords, SourceState, SourceTopic, SyncedSetting,
+    SettingKind, SourceChange, SourceRecords, SourceState, SourceTopic, SyncedSetting, TaskWarnings,
 };

@@ -51,7 +51,7 @@ fn group_configs_and_quotas_follow_the_source_and_local_ones_stay() {
 
 #[test]
 fn a_queue_that_runs_here_does_not_get_the_configs_of_its_namesake() {
-    let pair = Pair::start();
+    let mut pair = Pair::start();
     let Pair { source, target, .. } = &pair;
     run(
         source,
@@ -65,6 +65,14 @@ fn a_queue_that_runs_here_does_not_get_the_configs_of_its_namesake() {
     run(target, "link create old --topics orders");
     await_output(target, "link describe old", "workers is in use here");
     assert!(!run(target, "queue config workers").contains("54321"));
+
+    pair.source.kill();
+    pair.target.kill_and_restart();
+    await_output(
+        &pair.target,
+        "link failover old --all",
+        "workers is in use here",
+    );
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use ottla_state::topic_config::{self, Values};
 
 /// What applications depend on. Replication, tiering and durability stay local.
-pub(super) const SYNCED: [&str; 18] = [
+pub(super) const SYNCED: [&str; 19] = [
     "cleanup.policy",
     "compression.gzip.level",
     "compression.type",
@@ -18,6 +18,7 @@ pub(super) const SYNCED: [&str; 18] = [
     "message.timestamp.type",
     "min.cleanable.dirty.ratio",
     "min.compaction.lag.ms",
+    "ottla.retention.queues",
     "ottla.retention.wait.for.queues",
     "retention.bytes",
     "retention.ms",

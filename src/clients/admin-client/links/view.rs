@@ -44,7 +44,8 @@ pub struct View {
 type Opinions = BTreeMap<i32, BTreeMap<String, MetadataResponseTopic>>;
 
 impl View {
-    /// Reads the named topics, or all. Fails only if no broker responds.
+    /// Reads the named topics, or all. Fails only if no broker responds. Afterward, the client no longer asks
+    /// a broker that the others have dropped, whose configs and ACLs are as old as its metadata.
     pub async fn read(
         client: &mut Client,
         names: Option<&[&str]>,
@@ -54,6 +55,12 @@ impl View {
             Whom::All => ask_all(client, names).await?,
             _ => ask_some(client, names, whom).await?,
         };
+        if most_listed(&answers).is_some() {
+            let all = ask_all(client, Some(&[])).await?;
+            most_listed(&all)
+                .into_iter()
+                .for_each(|it| client.prefer_broker(it));
+        }
         let by_name = |mut topic: MetadataResponseTopic| {
             topic.partitions.sort_by_key(|it| it.partition_index);
             (topic.name.as_deref().unwrap_or_default().to_owned(), topic)
@@ -161,6 +168,15 @@ fn find_dispute(
 
 type Answers = BTreeMap<i32, Vec<MetadataResponse>>;
 
+/// If the answers list different brokers, returns the one of their authors that most of them list.
+fn most_listed(answers: &Answers) -> Option<i32> {
+    let ids = |it: &MetadataResponse| BTreeSet::from_iter(it.brokers.iter().map(|it| it.node_id));
+    let listings = Vec::from_iter(answers.values().filter_map(|it| it.first()).map(ids));
+    let votes = |id: &i32| listings.iter().filter(|it| it.contains(id)).count();
+    let best = answers.keys().copied().max_by_key(votes);
+    best.filter(|_| listings.iter().any(|it| *it != listings[0]))
+}
+
 fn requests(names: Option<&[&str]>) -> Vec<MetadataRequest> {
     let topic = |name: &&str| MetadataRequestTopic {
         name: Some((*name).into()),
@@ -259,6 +275,7 @@ async fn ask_some(
 mod tests {
     use ottla_base::ids::TopicId;
     use ottla_protocol::error_code::ErrorCode;
+    use ottla_protocol::messages::metadata::MetadataResponseBroker;
 
     use super::*;
 
@@ -290,6 +307,29 @@ mod tests {
             topic.partitions[0].leader_id,
             is_confirmed,
         )
+    }
+
+    #[test]
+    fn a_broker_that_the_others_no_longer_list_is_left() {
+        let best = |listings: &[(i32, &[i32])]| {
+            let broker = |node_id: &i32| MetadataResponseBroker {
+                node_id: *node_id,
+                ..Default::default()
+            };
+            let answer = |ids: &[i32]| MetadataResponse {
+                brokers: ids.iter().map(broker).collect(),
+                ..Default::default()
+            };
+            most_listed(
+                &listings
+                    .iter()
+                    .map(|(id, it)| (*id, vec![answer(it)]))
+                    .collect(),
+            )
+        };
+        assert_eq!(best(&[(1, &[1, 2]), (2, &[1, 2])]), None);
+        assert_eq!(best(&[(1, &[1]), (2, &[1, 2])]), Some(1));
+        assert_eq!(best(&[(1, &[1, 2]), (2, &[1, 2]), (3, &[3])]), Some(2));
     }
 
     #[test]

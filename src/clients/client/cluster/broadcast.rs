@@ -90,6 +90,14 @@ impl Client {
         }
     }
 
+    /// Sends the requests that any broker can handle to this one, if [`Client::call_brokers`] has reached it.
+    #[doc(hidden)]
+    pub fn prefer_broker(&mut self, id: i32) {
+        if let Some(connection) = self.connections.remove(&id) {
+            self.first = connection;
+        }
+    }
+
     /// Looks for those of the `wanted` brokers that are not listed, at their former addresses and through
     /// the bootstrap servers. A broker that is cut off from the others may list only itself.
     #[doc(hidden)]

@@ -20,7 +20,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs until it is canceled.
 pub(super) async fn run(environment: &Environment, runtime: &LinkRuntime, link: &Link) {
-    if link.is_paused {
+    // Without the sync, the source may have raised its retention since.
+    if link.is_paused || !link.syncs_configs {
         return;
     }
     // Each hold's log is searched only once.

@@ -41,6 +41,8 @@ pub(crate) async fn read(client: &mut Client) -> Result<(BTreeSet<Acl>, Vec<Stri
         match create_acls::acl(wire).map_err(unsupported) {
             Ok(acl) => _ = acls.insert(acl),
             Err(why) if wire.permission_type == Permission::Allow.code() => warnings.push(why),
+            // Kafka compares it with the client's IP address, so it denies nothing.
+            Err(why) if ottla_admin_client::rules::host(&wire.host).is_err() => warnings.push(why),
             Err(why) => {
                 return Err(Error::refused(format!(
                     "{why}, and the others would grant too much without that DENY: replace it, or use --sync-acls false"

@@ -77,11 +77,11 @@ pub(crate) async fn read(
     }
     let wanted = Patterns::new(&link.groups).map_err(Error::invalid)?;
     located.retain(|group, _| wanted.matches(group));
-    let asked = match depth {
-        Depth::Listed => &coordinators[..coordinators.len().min(1)],
-        Depth::Deletions | Depth::Final => &coordinators,
-    };
-    errors.extend(find_coordinators(client, asked, &mut located).await.err());
+    errors.extend(
+        find_coordinators(client, &coordinators, &mut located)
+            .await
+            .err(),
+    );
 
     let counts = BTreeMap::from_iter(topics.iter().map(|it| (it.name.as_str(), it.partitions)));
     let mut fetched = fetch(client, &located, depth, &|it| counts.contains_key(it)).await;

@@ -97,6 +97,20 @@ pub struct SourceChange {
     /// The settings that are added, changed or forgotten.
     #[prost(message, repeated, tag = "5")]
     pub settings: Vec<SyncedSetting>,
+    /// The tasks whose warnings are replaced.
+    #[prost(message, repeated, tag = "6")]
+    pub warnings: Vec<TaskWarnings>,
+}
+
+/// What a task of a link could not sync in its last complete round.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct TaskWarnings {
+    /// The task's name.
+    #[prost(string, tag = "1")]
+    pub task: String,
+    /// The text for the operator.
+    #[prost(string, repeated, tag = "2")]
+    pub lines: Vec<String>,
 }
 
 /// What one link remembers about its source.
@@ -106,6 +120,8 @@ pub struct SourceRecords {
     pub topics: BTreeMap<String, SourceTopic>,
     /// A time at which the source had no other selected topics.
     pub listed_at: Option<Timestamp>,
+    /// The warnings by task.
+    pub warnings: BTreeMap<String, TaskWarnings>,
     settings: BTreeMap<(SettingKind, String, String), SyncedSetting>,
 }
 
@@ -122,6 +138,7 @@ impl SourceRecords {
         let topics = change.topics.into_iter();
         self.topics.extend(topics.map(|it| (it.name.clone(), it)));
         self.listed_at = change.listed_at.map(Timestamp).or(self.listed_at);
+        (self.warnings).extend(change.warnings.into_iter().map(|it| (it.task.clone(), it)));
         for setting in change.settings {
             let key = (
                 setting.kind(),
@@ -143,6 +160,7 @@ impl SourceRecords {
             removed: Vec::new(),
             listed_at: self.listed_at.map(|it| it.0),
             settings: self.settings.values().cloned().collect(),
+            warnings: self.warnings.values().cloned().collect(),
         }
     }
 }

@@ -316,6 +316,15 @@ fn check_other(name: &str, value: Option<&str>, findings: &mut Findings) {
                 .difference(Check::BrokerConfigs, message, fix)
                 .insert(item);
         }
+        None if name == "offset.metadata.max.bytes"
+            && value.and_then(|it| it.parse().ok()) > Some(4096_u64) =>
+        {
+            let message = "Ottla accepts at most 4,096 bytes of metadata with an offset.";
+            let fix = "Make sure that no consumer commits more, or accept this check if none does.";
+            findings
+                .blocker(Check::BrokerConfigs, message, fix)
+                .insert(item);
+        }
         None => {
             let message = "These broker configs are set, and Ottla has no equivalent.";
             let fix = "Tuning of threads, buffers and internal topics is not needed. Check whether \
