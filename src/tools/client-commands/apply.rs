@@ -135,6 +135,15 @@ async fn apply(args: &Args) -> Result<bool, Failure> {
         .consent
         .review_effects(&mut client, plan.losses.clone()))
     .await?;
+    // The question may have been open for long.
+    if args.consent.is_interactive() {
+        let again = Box::pin(make_plan(&mut client, &file, args)).await?;
+        if again.text() != plan.text() {
+            let why =
+                "nothing was changed, because the cluster no longer matches the plan: run it again";
+            return Err(Failure::Rejected(why.to_owned()));
+        }
+    }
     Box::pin(plan.carry_out(&mut client)).await?;
     if plan.has_drift() {
         notice!("ottla: applied the plan");

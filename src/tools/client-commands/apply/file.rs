@@ -120,6 +120,14 @@ impl Definitions {
             let password = password(place, directory).map_err(within)?;
             Ok::<_, String>((value::user(&name).map_err(within)?, password))
         };
+        let mut names = BTreeSet::new();
+        let listed = file.users.iter().flat_map(|it| it.keys());
+        if let Some(name) = listed
+            .filter_map(|it| value::user(it).ok())
+            .find(|it| !names.insert(it.clone()))
+        {
+            return Err(format!("users.{name}: it is listed twice"));
+        }
         Ok(Self {
             topics: (file.topics.map(|it| it.into_iter().map(topic).collect())).transpose()?,
             users: (file.users.map(|it| it.into_iter().map(user).collect())).transpose()?,
@@ -263,6 +271,7 @@ fn all_quotas(
                     Ok(address) => Some(address.to_canonical().to_string()),
                     Err(_) => return Err(within("must be an IP address".to_owned())),
                 },
+                Value::String(name) if key == "user" => Some(value::user(name).map_err(within)?),
                 Value::String(name) if kind == key => Some(name.clone()),
                 _ if kind == key => return Err(within("must be a name".to_owned())),
                 _ => return Err(within("must be true".to_owned())),
@@ -310,6 +319,11 @@ mod tests {
     fn mistakes_are_named_without_quoting_a_password() {
         for (text, expected) in [
             ("[topics.a]\npartition = 3", "unknown field `partition`"),
+            ("[users.a]\n[users.\"User:a\"]", "listed twice"),
+            (
+                "quotas = [{user = \"a\"}, {user = \"User:a\"}]",
+                "that no other has",
+            ),
             (
                 "[users.a]\npassword = \"hunter2\"",
                 "not the password itself",
