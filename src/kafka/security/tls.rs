@@ -41,6 +41,18 @@ pub fn expiries(path: &Path) -> Result<Vec<i64>, String> {
     all.ok_or_else(|| format!("{} contains a malformed certificate", path.display()))
 }
 
+/// Returns whether clients accept the first certificate in a file for a host name. Performs blocking I/O.
+pub fn is_valid_for(path: &Path, host: &str) -> Result<bool, String> {
+    let chain = parse_trusted(
+        path,
+        &reloaded::read(path)?,
+        &[pem::SERVER_AUTH, pem::CLIENT_AUTH],
+    )?;
+    let (name, first) = (server_name(host)?, chain.first());
+    let parsed = first.and_then(|it| rustls::server::ParsedCertificate::try_from(it).ok());
+    Ok(parsed.is_some_and(|it| rustls::client::verify_server_name(&it, &name).is_ok()))
+}
+
 pub(super) fn provider() -> Arc<CryptoProvider> {
     #[expect(
         deprecated,

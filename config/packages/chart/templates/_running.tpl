@@ -96,13 +96,23 @@
       {{- fail (printf "this would rename the running brokers: set clusterDomain=%s again%s" (splitList ".svc." .value | last | trimSuffix ":9192") $skip) -}}
     {{- end -}}
   {{- end -}}
+  {{- $needs := dict "tls" (list "tls.crt" "tls.key" "ca.crt") "external-tls" (list "tls.crt" "tls.key") "password" (list "password") "token" (list "token") -}}
+  {{- $own := list .Values.security.tlsSecret .Values.security.passwordSecret .Values.admin.tokenSecret (.Values.external).tlsSecret -}}
+  {{- range $volume, $secret := include "ottla.secrets" . | fromYaml -}}
+    {{- /* An extra object that names the Secret may be about to create it. */ -}}
+    {{- if and (has $secret $own) (ne $secret (get $mounted $volume)) (not (contains $secret (include (print $.Template.BasePath "/extra-objects.yaml") $))) -}}
+      {{- $found := lookup "v1" "Secret" $.Release.Namespace $secret -}}
+      {{- if not $found }}{{ fail (printf "the Secret %s does not exist: create it, or correct the value that names it%s" $secret $skip) }}{{ end -}}
+      {{- range get $needs $volume -}}
+        {{- if not (hasKey ($found.data | default dict) .) }}{{ fail (printf "the Secret %s lacks the key %s%s" $secret . $skip) }}{{ end -}}
+      {{- end -}}
+    {{- end -}}
+  {{- end -}}
   {{- range $volume, $secret := $wanted -}}
     {{- $key := printf "%sSecret" $volume -}}
     {{- if and $secret (ne $secret (get $mounted $volume)) -}}
       {{- if not (get $.Values.security $key) -}}
         {{- fail (printf "this would replace the running credentials with generated ones: set security.%s=%s again%s" $key (get $mounted $volume) $skip) -}}
-      {{- else if not (or $.Values.extraObjects (lookup "v1" "Secret" $.Release.Namespace $secret)) -}}
-        {{- fail (printf "the Secret %s does not exist: create it, or correct security.%s%s" $secret $key $skip) -}}
       {{- else if and (eq $volume "password") (first $pod.containers).lifecycle -}}
         {{- fail (printf "the running pods stop unchecked while the passwords differ: upgrade the chart first, and change security.passwordSecret afterward%s" $skip) -}}
       {{- end -}}

@@ -47,8 +47,8 @@ spec:
             {{- if $job.file }}
             - {name: definitions, mountPath: /run/ottla/definitions, readOnly: true}
             {{- end }}
-      {{- /* On a tool's first sync, the Secrets may not exist yet. */}}
-      volumes: {{- include "ottla.volumes" (list . true) | nindent 8 }}
+      {{- /* On a tool's first sync, the Secrets may not exist yet. A rollback must not return to one that is gone. */}}
+      volumes: {{- include "ottla.volumes" (list . (ne $job.name "rollback")) | nindent 8 }}
         {{- if $job.file }}
         - {name: definitions, configMap: {name: {{ $job.file }}}}
         {{- end }}
@@ -84,9 +84,25 @@ spec:
     {{- if include "ottla.hasClaim" (list $ .) }}{{ $args = append $args (printf "--returning=%d" .) }}{{ end -}}
   {{- end -}}
   {{- if or (gt $running $replicas) (include "ottla.hasClaim" (list . $replicas)) }}{{ $args = append $args "--shrinks" }}{{ end -}}
+  {{- range (include "ottla.runningPod" . | fromJson).volumes -}}
+    {{- if and (eq .name "tls") .secret $.Values.security.tlsSecret (ne .secret.secretName $.Values.security.tlsSecret) -}}
+      {{- $args = append $args (printf "--certificate-name=%s" (include "ottla.host" $)) -}}
+      {{- range until $replicas }}{{ $args = append $args (printf "--certificate-name=%s-%d.%s" $name . (include "ottla.domain" $)) }}{{ end -}}
+    {{- end -}}
+  {{- end -}}
   {{- $drains := not (empty .Values.drainOnScaleDown) -}}
   {{- if $drains }}{{ $args = append $args "--drain" }}{{ end -}}
   {{- include "ottla.job" (dict "root" . "name" "check" "hook" "pre-upgrade" "args" $args "seconds" (ternary 86400 180 $drains)) -}}
+{{- end -}}
+
+{{- if and .Values.drainOnScaleDown .Values.skipChecks (gt $running $replicas) -}}
+  {{- fail "skipChecks turns off the drain of drainOnScaleDown: set one of them to false" -}}
+{{- end -}}
+
+{{- /* A new topic's replication factor depends on the brokers that have joined. */ -}}
+{{- if and (.Values.apply).definitions (gt $replicas $running) -}}
+  {{- $args := concat (list "cluster" "finish-change") $planned (list "--await-join") -}}
+  {{- include "ottla.job" (dict "root" . "name" "join" "hook" "post-upgrade" "weight" 1 "args" $args "seconds" 900) -}}
 {{- end -}}
 
 {{- if and .Values.drainOnScaleDown (not .Values.skipChecks) -}}

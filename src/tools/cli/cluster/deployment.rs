@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use ottla_admin_client::cluster_status::fetch_health;
+use ottla_admin_client::cluster_status::{BROKER_RESOURCE, fetch_health};
 use ottla_admin_client::health::Health;
 use ottla_base::clock::{Clock, SystemClock};
 use ottla_broker::discovery::greet;
@@ -15,7 +15,9 @@ use ottla_cli_common::{notice, value};
 use ottla_client::Client;
 use ottla_config::Config;
 use ottla_net::{Network, TokioNetwork};
-use ottla_security::Security;
+use ottla_protocol::messages::DescribeConfigsRequest;
+use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
+use ottla_security::{Security, tls};
 use tokio::net::lookup_host;
 use tokio::time::sleep;
 
@@ -27,6 +29,8 @@ use crate::safe_stop::is_unknown_name;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_ATTEMPTS: u32 = 4;
+/// Lower sources in DescribeConfigs are dynamic configs, which override the file.
+const STATIC_SOURCE: i8 = 4;
 
 /// The brokers as they will be after the change.
 #[derive(Debug, clap::Args)]
@@ -54,6 +58,9 @@ pub struct CheckArgs {
     /// A broker that would be added with the volume of an earlier one; may be repeated.
     #[arg(long, value_name = "BROKER", value_parser = value::number(0, i32::MAX))]
     returning: Vec<i32>,
+    /// The certificate is replaced, and must be valid for this name; may be repeated.
+    #[arg(long, value_name = "HOST", value_parser = value::name)]
+    certificate_name: Vec<String>,
     /// Drain the brokers that would be deleted.
     #[arg(long)]
     drain: bool,
@@ -71,6 +78,9 @@ pub struct FinishArgs {
     /// Do not remove anything, but wait until no broker listens at this address; may be repeated.
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "confirm", value_parser = value::name)]
     await_stop: Vec<String>,
+    /// Do not remove anything, but wait until all the brokers have joined.
+    #[arg(long, conflicts_with_all = ["confirm", "await_stop", "dry_run"])]
+    await_join: bool,
     /// Do not wait or remove anything, but fail unless the brokers have been removed.
     #[arg(long, conflicts_with = "dry_run")]
     confirm: bool,
@@ -173,6 +183,61 @@ async fn check_compatible(config: &Config, running: &[String]) -> Result<(), Fai
     }
 }
 
+fn check_certificate(config: &Config, names: &[String]) -> Result<(), Failure> {
+    let Some(file) = config.tls.files_of(&config.kafka.certificate).cert else {
+        return Ok(());
+    };
+    for name in names {
+        if !tls::is_valid_for(&file, name).map_err(Failure::Usage)? {
+            return Err(Failure::Rejected(format!(
+                "the new certificate is not valid for {name}, so clients would refuse it: add that name"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the topics' default retention would shrink, as it does if a value is omitted.
+async fn check_retention(
+    client: &mut Client,
+    config: &Config,
+    health: &Health,
+) -> Result<(), Failure> {
+    let Some((id, _)) = health.brokers.iter().find(|it| it.1.is_up) else {
+        return Ok(());
+    };
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: BROKER_RESOURCE,
+            resource_name: id.to_string().into(),
+            configuration_keys: None,
+        }],
+        ..Default::default()
+    };
+    let results = client.call_any(&request).await?.results;
+    for it in results.iter().flat_map(|it| &it.configs) {
+        let (key, new) = match &*it.name {
+            "log.retention.ms" => ("retention_ms", config.topics.retention_ms),
+            "log.retention.bytes" => ("retention_bytes", config.topics.retention_bytes),
+            _ => continue,
+        };
+        let running = it
+            .value
+            .as_deref()
+            .and_then(|it| it.parse().ok())
+            .unwrap_or(-1_i64);
+        let is_lower = new.is_some_and(|new| new >= 0 && (running < 0 || new < running));
+        if is_lower && it.config_source >= STATIC_SOURCE {
+            return Err(Failure::Rejected(format!(
+                "this would delete records of the topics that have the default retention: set \
+                 config.topics.{key}={running} again, or first lower it with `ottla broker config set {}=VALUE`",
+                it.name
+            )));
+        }
+    }
+    Ok(())
+}
+
 pub(super) async fn check(args: &CheckArgs) -> Result<(), Failure> {
     let checked = Box::pin(check_change(args)).await;
     if checked.is_err() && args.rollback {
@@ -202,6 +267,7 @@ async fn drain_all(client: &mut Client, health: &Health, brokers: &[i32]) -> Res
 
 async fn check_change(args: &CheckArgs) -> Result<(), Failure> {
     let (config, replicas) = (args.planned.load()?, args.planned.replicas);
+    check_certificate(&config, &args.certificate_name)?;
     let has_next = match &args.next_host {
         Some(host) => exists(host).await? || args.shrinks,
         None => args.shrinks,
@@ -233,6 +299,13 @@ async fn check_change(args: &CheckArgs) -> Result<(), Failure> {
              its PersistentVolumeClaim first"
         )));
     }
+    if args.rollback && health.brokers.keys().all(|id| *id < replicas - 1) {
+        return Err(Failure::Rejected(format!(
+            "replicas={replicas} would add brokers, and a rollback cannot see whether they have the volumes \
+             of removed ones: raise replicas with an upgrade first"
+        )));
+    }
+    check_retention(&mut client, &config, &health).await?;
     let surplus = args.planned.surplus(&health);
     if args.drain {
         drain_all(&mut client, &health, &surplus).await?;
@@ -261,6 +334,13 @@ pub(super) async fn finish(args: &FinishArgs) -> Result<(), Failure> {
     let config = args.planned.load()?;
     let attempt = async || {
         let (mut client, health) = connect(&config, &running(&config).await).await?;
+        if args.await_join {
+            let missing = (0..args.planned.replicas)
+                .find(|id| !health.brokers.get(id).is_some_and(|it| it.is_up));
+            return missing.map_or(Ok(()), |id| {
+                Err(Failure::Unavailable(format!("broker {id} has not joined")))
+            });
+        }
         for id in args.planned.surplus(&health) {
             if args.confirm {
                 let why =
