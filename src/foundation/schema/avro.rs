@@ -19,6 +19,7 @@ mod redefinition;
 mod scalars;
 #[cfg(test)]
 mod tests;
+mod typed;
 mod unions;
 
 use std::collections::BTreeSet;

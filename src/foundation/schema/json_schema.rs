@@ -18,6 +18,7 @@ mod record;
 mod row;
 #[cfg(test)]
 mod tests;
+mod typed;
 mod uri;
 mod validator;
 mod value;

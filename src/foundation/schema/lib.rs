@@ -45,6 +45,9 @@ macro_rules! each_format {
     };
 }
 
+// It follows the macro, which it uses.
+pub mod typed;
+
 impl Schema {
     /// Parses a schema. `schema_type` is `AVRO`, `PROTOBUF` or `JSON`. Each of the `dependencies`
     /// comes after those that it refers to.

@@ -31,6 +31,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod typed;
 mod types;
 mod validate;
 mod well_known;

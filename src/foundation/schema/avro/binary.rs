@@ -41,6 +41,14 @@ impl<'a> Reader<'a> {
         })
     }
 
+    #[inline]
+    pub fn boolean(&mut self) -> Result<bool, PayloadError> {
+        match self.array()? {
+            [byte @ 0..=1] => Ok(byte == 1),
+            [byte] => Err(PayloadError::new(format!("{byte} is not a boolean"))),
+        }
+    }
+
     pub fn int(&mut self) -> Result<i32, PayloadError> {
         let value = self.varint(32)?;
         i32::try_from(value).map_err(|_| PayloadError::new("the int is out of range"))

@@ -38,6 +38,44 @@ pub(super) fn decode(
     Decoder::<true, false>::run(types, root, payload, options, warnings)
 }
 
+/// Decodes the value at the start of `reader`, and advances past it.
+pub(super) fn decode_next(
+    types: &Types,
+    id: Id,
+    reader: &mut Reader<'_>,
+    empty_values_left: &mut usize,
+) -> Result<String, PayloadError> {
+    let (options, mut warnings) = Default::default();
+    let mut decoder = Decoder::<true, false>::new(types, reader.0, options, &mut warnings);
+    decoder.empty_values_left = *empty_values_left;
+    decoder.value(id, 0)?;
+    reader.take(reader.remaining() - decoder.reader.remaining())?;
+    *empty_values_left = decoder.empty_values_left;
+    Ok(decoder.out)
+}
+
+pub(super) const fn empty_values_max(payload: &[u8]) -> usize {
+    let allowance = payload.len().saturating_mul(EMPTY_VALUES_PER_BYTE);
+    allowance.saturating_add(EMPTY_VALUES_BASE)
+}
+
+#[cold]
+pub(super) fn too_empty() -> PayloadError {
+    PayloadError::new("the payload has too many values that occupy no bytes")
+}
+
+#[inline]
+pub(super) fn check_end(reader: Reader<'_>, payload: &[u8]) -> Decoded {
+    match reader.remaining() {
+        0 => Ok(()),
+        left => Err(PayloadError::new(format!(
+            "the value ends after {} of the payload's {} bytes",
+            payload.len() - left,
+            payload.len()
+        ))),
+    }
+}
+
 struct Decoder<'a, const PRINTS: bool, const CHECKS: bool> {
     types: &'a Types,
     reader: Reader<'a>,
@@ -60,17 +98,7 @@ impl<'a, const PRINTS: bool, const CHECKS: bool> Decoder<'a, PRINTS, CHECKS> {
         options: DecodeOptions,
         warnings: &'a mut Warnings,
     ) -> Result<String, PayloadError> {
-        let allowance = payload.len().saturating_mul(EMPTY_VALUES_PER_BYTE);
-        let mut decoder = Self {
-            types,
-            reader: Reader(payload),
-            empty_values_left: allowance.saturating_add(EMPTY_VALUES_BASE),
-            options,
-            warnings,
-            last_keys: Keys::default(),
-            is_too_large: false,
-            out: String::new(),
-        };
+        let mut decoder = Self::new(types, payload, options, warnings);
         // Confluent's serializers omit the length if the whole schema is `bytes`.
         if matches!(types[root].kind, Kind::Bytes) {
             decoder.bytes(&types[root], payload)?;
@@ -78,13 +106,25 @@ impl<'a, const PRINTS: bool, const CHECKS: bool> Decoder<'a, PRINTS, CHECKS> {
             return Ok(decoder.out);
         }
         decoder.value(root, 0)?;
-        match decoder.reader.remaining() {
-            0 => Ok(decoder.out),
-            left => Err(PayloadError::new(format!(
-                "the value ends after {} of the payload's {} bytes",
-                payload.len() - left,
-                payload.len()
-            ))),
+        check_end(decoder.reader, payload).map(|()| decoder.out)
+    }
+
+    #[inline]
+    fn new(
+        types: &'a Types,
+        payload: &'a [u8],
+        options: DecodeOptions,
+        warnings: &'a mut Warnings,
+    ) -> Self {
+        Self {
+            types,
+            reader: Reader(payload),
+            empty_values_left: empty_values_max(payload),
+            options,
+            warnings,
+            last_keys: Keys::default(),
+            is_too_large: false,
+            out: String::new(),
         }
     }
 
@@ -104,9 +144,10 @@ impl<'a, const PRINTS: bool, const CHECKS: bool> Decoder<'a, PRINTS, CHECKS> {
             _ => self.scalar(node)?,
         }
         if self.reader.remaining() == before {
-            self.empty_values_left = self.empty_values_left.checked_sub(1).ok_or_else(|| {
-                PayloadError::new("the payload has too many values that occupy no bytes")
-            })?;
+            self.empty_values_left = self
+                .empty_values_left
+                .checked_sub(1)
+                .ok_or_else(too_empty)?;
         }
         self.check_size()
     }
@@ -120,10 +161,9 @@ impl<'a, const PRINTS: bool, const CHECKS: bool> Decoder<'a, PRINTS, CHECKS> {
 
     fn scalar(&mut self, node: &Node) -> Decoded {
         match &node.kind {
-            Kind::Boolean => match self.reader.array()? {
-                [0] => self.print("false"),
-                [1] => self.print("true"),
-                [byte] => return Err(PayloadError::new(format!("{byte} is not a boolean"))),
+            Kind::Boolean => match self.reader.boolean()? {
+                true => self.print("true"),
+                false => self.print("false"),
             },
             Kind::Int => self
                 .reader

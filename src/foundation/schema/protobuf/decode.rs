@@ -17,7 +17,7 @@ use super::types::{FieldType, MessageType, Types, WellKnown};
 use super::validate::validate_message;
 use super::well_known;
 use super::wire::Item;
-use crate::common::{PayloadError, exceeds_when_escaped};
+use crate::common::{DECODED_BYTES_MAX, PayloadError, exceeds_when_escaped};
 use crate::json::write_string;
 use crate::warnings::Warnings;
 
@@ -39,6 +39,42 @@ pub(super) fn decode_message(
     };
     decoder.value(Kind::Message(message), &[Item::Bytes(payload)], 0)?;
     Ok(decoder.out)
+}
+
+/// Decodes a validated message whose encoding is the concatenation of `parts`.
+pub(super) fn decode_parts(
+    types: &Types,
+    message: usize,
+    parts: &[Item<'_>],
+) -> Result<String, PayloadError> {
+    let mut decoder = Decoder {
+        types,
+        out: String::new(),
+        bytes_max: DECODED_BYTES_MAX,
+        warnings: &mut Warnings::default(),
+    };
+    decoder.value(Kind::Message(message), parts, 0)?;
+    Ok(decoder.out)
+}
+
+/// Returns the last entry for each key of a map, by the key's number or bytes.
+pub(super) fn map_entries<'a>(
+    entry_type: &'a MessageType,
+    present: &Present<'a>,
+) -> Result<BTreeMap<(i128, &'a [u8]), Item<'a>>, PayloadError> {
+    let (key, mut entries) = (&entry_type.fields[0], BTreeMap::new());
+    for entry in &present.items {
+        let item = last_item(items_of(
+            &present_fields(entry_type, &[*entry])?,
+            key.number,
+        ));
+        let order = match key.kind {
+            Kind::Bool => i128::from(item.bits() != 0),
+            kind => kind.integer(item.bits()),
+        };
+        entries.insert((order, item.bytes()), *entry);
+    }
+    Ok(entries)
 }
 
 struct Decoder<'a> {
@@ -238,7 +274,7 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    /// Writes a map in the order of its keys. The last entry for a key counts.
+    /// Writes a map in the order of its keys.
     fn map(
         &mut self,
         present: &Present<'_>,
@@ -249,21 +285,9 @@ impl Decoder<'_> {
         let Some(entry_type) = present.field.kind.message() else {
             return Ok(());
         };
-        let (entry_type, mut entries) = (&self.types.messages[entry_type], BTreeMap::new());
-        for entry in &present.items {
-            let item = last_item(items_of(
-                &present_fields(entry_type, &[*entry])?,
-                key.number,
-            ));
-            let order = match key.kind {
-                Kind::Bool => i128::from(item.bits() != 0),
-                kind => kind.integer(item.bits()),
-            };
-            entries.insert((order, item.bytes()), *entry);
-        }
-
+        let entry_type = &self.types.messages[entry_type];
         self.out.push('{');
-        for ((number, bytes), entry) in entries {
+        for ((number, bytes), entry) in map_entries(entry_type, present)? {
             let name = match key.kind {
                 Kind::String => self.text(bytes),
                 Kind::Bool => (number != 0).to_string().into(),
