@@ -137,10 +137,8 @@ typos() {
   "$home/bin/typos" --format brief
 }
 
-# The simulation is not a default member. With the root package, it gets the same features and so shares the work.
 clippy() {
-  cargo clippy --quiet --locked "$@" --all-targets -- -D warnings
-  cargo clippy --quiet --locked "$@" --package ottla --package ottla-simulation --test simulation -- -D warnings
+  cargo clippy --quiet --locked "$@" --workspace --all-targets --features tables,ottla-simulation/tables -- -D warnings
 }
 
 stage_report() {

@@ -374,6 +374,9 @@ pub struct ReserveReply {
 pub struct ForwardRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub json: ::prost::bytes::Bytes,
+    /// Whether it is for the Iceberg tables instead. From cluster version 17 on.
+    #[prost(bool, tag = "2")]
+    pub is_for_tables: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForwardReply {

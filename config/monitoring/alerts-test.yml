@@ -836,3 +836,63 @@ tests:
         eval_time: 1m
         exp_samples:
           - {labels: '{job="ottla", link="old"}', value: 1}
+
+  - name: "OttlaTableStopped: fires for a stopped table, but not for a disabled one"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_table_state{job="ottla", instance="a", table="orders", state="diverged"}', values: 1x10}
+      - {series: 'ottla_table_state{job="ottla", instance="a", table="old", state="disabled"}', values: 1x10}
+    promql_expr_test:
+      - expr: &firing group by (job, table) (ALERTS{alertname="OttlaTableStopped", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{job="ottla", table="orders"}', value: 1}
+
+  - name: "OttlaTableLagging: allows for the commit interval"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_table_lag_seconds{job="ottla", instance="a", table="orders"}', values: 60+60x20}
+      - {series: 'ottla_table_commit_interval_seconds{job="ottla", instance="a", table="orders"}', values: 5x20}
+      - {series: 'ottla_table_lag_seconds{job="ottla", instance="a", table="hourly"}', values: 60+60x20}
+      - {series: 'ottla_table_commit_interval_seconds{job="ottla", instance="a", table="hourly"}', values: 3600x20}
+    promql_expr_test:
+      - expr: &firing group by (job, table) (ALERTS{alertname="OttlaTableLagging", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{job="ottla", table="orders"}', value: 1}
+
+  - name: "OttlaTableBadRecords: fires for new ones, but not for a new committer"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_table_bad_records{job="ottla", instance="a", table="orders"}', values: 3x70 5x20}
+      - {series: 'ottla_table_bad_records{job="ottla", instance="a", table="moved"}', values: 3x65 stale}
+      - {series: 'ottla_table_bad_records{job="ottla", instance="b", table="moved"}', values: _x65 3x25}
+    promql_expr_test:
+      - expr: &firing group by (job, table) (ALERTS{alertname="OttlaTableBadRecords", alertstate="firing"})
+        eval_time: 69m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 72m
+        exp_samples:
+          - {labels: '{job="ottla", table="orders"}', value: 1}
+
+  - name: "OttlaTableLostOffsets: fires for new ones, but not for a new committer"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_table_lost_offsets{job="ottla", instance="a", table="orders"}', values: 3x70 5x20}
+      - {series: 'ottla_table_lost_offsets{job="ottla", instance="a", table="moved"}', values: 3x65 stale}
+      - {series: 'ottla_table_lost_offsets{job="ottla", instance="b", table="moved"}', values: _x65 3x25}
+    promql_expr_test:
+      - expr: &firing group by (job, table) (ALERTS{alertname="OttlaTableLostOffsets", alertstate="firing"})
+        eval_time: 69m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 72m
+        exp_samples:
+          - {labels: '{job="ottla", table="orders"}', value: 1}

@@ -478,6 +478,47 @@ groups:
           description: A producer has written to the source of a promoted topic. Those records are not mirrored, so consumers of this cluster do not see them.
           action: Run `ottla link describe {{ $labels.link }}` to see the topics. Move the producer to this cluster, and copy its records.
 
+  - name: ottla-tables
+    rules:
+      - alert: OttlaTableStopped
+        expr: max by (job, table, state) (ottla_table_state{state!~"starting|running|failing|disabled|topic-deleted|dropping"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Table {{ $labels.table }} of {{ $labels.job }} has stopped as {{ $labels.state }}"
+          description: The table gets no new records, because it could skip or repeat some. Retention by time may wait for it, so the topic can grow.
+          action: Run `ottla table describe {{ $labels.table }}` to see the cause and the fix.
+
+      - alert: OttlaTableLagging
+        expr: max by (job, table) (ottla_table_lag_seconds > 2 * ottla_table_commit_interval_seconds)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Table {{ $labels.table }} of {{ $labels.job }} is {{ $value | humanizeDuration }} behind"
+          description: The store or the catalog is unavailable, or the brokers have no CPU left for the table. Retention by time waits for it.
+          action: Run `ottla table describe {{ $labels.table }}` to see the error, and watch disk space.
+
+      - alert: OttlaTableBadRecords
+        # The series moves with the committer, so `increase` would miss it.
+        expr: |
+          max by (job, table) (ottla_table_bad_records)
+          > (max by (job, table) (ottla_table_bad_records offset 1h) or 0 * max by (job, table) (ottla_table_bad_records))
+        labels: {severity: warning}
+        annotations:
+          summary: "Table {{ $labels.table }} of {{ $labels.job }} has new records that could not be decoded"
+          description: Their rows have only `_kafka_value` and `_kafka_error`, so queries of the other columns miss them.
+          action: Run `ottla table describe {{ $labels.table }}` to see the last error. Fix the producer or the schema.
+
+      - alert: OttlaTableLostOffsets
+        expr: |
+          max by (job, table) (ottla_table_lost_offsets)
+          > (max by (job, table) (ottla_table_lost_offsets offset 1h) or 0 * max by (job, table) (ottla_table_lost_offsets))
+        labels: {severity: critical}
+        annotations:
+          summary: "Table {{ $labels.table }} of {{ $labels.job }} lacks records that were deleted from its topic"
+          description: A size limit or a trim removed the records before they reached the table.
+          action: Run `ottla table describe {{ $labels.table }}`, and raise `retention.bytes` of the topic.
+
   - name: ottla-security
     rules:
       - alert: OttlaCertificateExpires

@@ -5,17 +5,17 @@
 
 mod bad_source;
 mod checks;
-mod client;
+pub mod client;
 mod deposed;
 mod failover;
-mod faults;
-mod mirroring;
+pub mod faults;
+pub mod mirroring;
 mod operator;
-mod producer;
+pub mod producer;
 mod promotion;
 mod reversal;
 mod strikes;
-mod world;
+pub mod world;
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ use crate::cluster::fleet::{self, FleetPlan};
 
 /// Simulated time after which a script that has not finished is stuck.
 const RUN_TIME_MAX: Duration = Duration::from_secs(240);
-const TICK: Duration = Duration::from_millis(10);
+pub const TICK: Duration = Duration::from_millis(10);
 
 trait Script: AsyncFn(&World) + Copy + Send + 'static {}
 

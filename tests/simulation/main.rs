@@ -24,6 +24,8 @@ mod runner;
 mod sim_broker;
 mod storage;
 mod switch;
+#[cfg(feature = "tables")]
+mod tables;
 mod transactions;
 mod tuning;
 mod workload;

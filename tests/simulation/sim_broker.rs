@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use ottla_archiver::restore_request::{RestoreOptions, restore_cluster};
 use ottla_archiver::topic_copy::{CopyRequest, copy_topic, find_source};
 use ottla_base::clock::{Clock, SystemClock};
@@ -31,6 +32,9 @@ use crate::bugs::{Bug, BuggyDisk};
 use crate::network::{Links, SimNetwork};
 use crate::switch::SwitchPort;
 use crate::tuning::{self, Activity, ActivityCounter};
+
+/// Runs above a broker, until it is dropped.
+pub type Service = fn(&Arc<Context>) -> ottla_net::BoxFuture<'_, ()>;
 
 /// The broker's host name in single-broker runs.
 pub const BROKER: &str = "broker";
@@ -263,6 +267,7 @@ struct State {
     store: Option<Arc<dyn ObjectStore>>,
     /// The source of every cluster link. Without one, the broker runs no links.
     link_source: Option<FixedProfile>,
+    service: Option<Service>,
     disk: MemDisk,
     /// An earlier copy of the disk.
     old_disk: Option<MemDisk>,
@@ -373,6 +378,7 @@ impl SimBroker {
             clusters: BTreeSet::new(),
             store: None,
             link_source: None,
+            service: None,
             disk: device.empty_disk(seed),
             old_disk: None,
             at_restart: None,
@@ -411,6 +417,12 @@ impl SimBroker {
     /// Connects every later process to a switch instead of turmoil's network.
     pub fn plug_in(&self, port: SwitchPort) {
         self.lock().switch_port = Some(port);
+    }
+
+    /// Runs a service beside every later process.
+    #[cfg(feature = "tables")]
+    pub fn set_service(&self, service: Service) {
+        self.lock().service = Some(service);
     }
 
     /// Gives every later process an object store.
@@ -664,7 +676,10 @@ impl SimBroker {
             )
         };
         activity.watch_disk(&self.disk());
-        let store = self.lock().store.clone();
+        let (store, service) = {
+            let state = self.lock();
+            (state.store.clone(), state.service)
+        };
         let (source, network) = (self.lock().link_source.clone(), Arc::clone(&env.network));
         match Broker::start_with_store(config, env, tuning, store).await {
             Ok(broker) => {
@@ -681,6 +696,7 @@ impl SimBroker {
                     biased;
                     () = stop.notified() => {}
                     () = deeds.run(&running) => {}
+                    Some(()) = OptionFuture::from(service.map(|it| it(&running))) => {}
                     () = activity.watch_replicas(&running), if is_polled => {}
                 }
                 drop((links, running));

@@ -42,6 +42,7 @@ pub mod serdes;
 pub mod stop_check;
 pub mod storage_operation;
 pub mod storage_status;
+pub mod tables;
 pub mod topic_backup;
 pub mod topics;
 pub mod transactions;

@@ -222,6 +222,12 @@ pub enum Flaw {
     LinkHoldOmitted,
     /// A reversed topic becomes a mirror although it has unmirrored records.
     LinkUnmirroredIgnored,
+    /// A table's committer adds its files although another round was committed in the meantime.
+    TableRoundRepeated,
+    /// A table's offsets advance although the upload of their records has failed.
+    TableRangeSkipped,
+    /// A table's sweep also deletes the files of a round that is not committed yet.
+    TableSweepUnfenced,
     /// Requests with entries are answered locally too, so that they commit without a follower.
     AppendsAnsweredLocally,
     /// A broker's new data directory replaces even the replicas that have the only copy.

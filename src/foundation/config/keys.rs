@@ -26,8 +26,8 @@ const fn key(
 }
 
 /// A cap on the number of keys, to keep the configuration manageable: 75 general keys, 45
-/// security keys and 17 keys for the object store.
-const KEYS_MAX: usize = 75 + 45 + 17;
+/// security keys, 17 keys for the object store and 10 for tables.
+const KEYS_MAX: usize = 75 + 45 + 17 + 10;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// The largest possible request frame, whose length field is a signed 32-bit integer.
@@ -509,6 +509,37 @@ pub(crate) const KEYS: &[Key] = &[
     }),
     key("links", "profiles_dir", |c, v| {
         v.path_or_empty().map(|path| c.links.profiles_dir = path)
+    }),
+    key("tables", "url", |c, v| {
+        crate::tables::url(v).map(|it| c.tables.url = it)
+    }),
+    key("tables", "memory_bytes", |c, v| {
+        v.number(32 << 20, 16 << 30)
+            .map(|it| c.tables.memory_bytes = it)
+    }),
+    key("tables", "namespace", |c, v| {
+        crate::tables::namespace(v).map(|it| c.tables.namespace = it)
+    }),
+    key("tables", "catalog_url", |c, v| {
+        v.url_or_empty().map(|it| c.tables.catalog_url = it)
+    }),
+    key("tables", "catalog_warehouse", |c, v| {
+        v.text_or_empty().map(|it| c.tables.catalog_warehouse = it)
+    }),
+    key("tables", "catalog_ca", |c, v| {
+        v.path_or_empty().map(|it| c.tables.catalog_ca = it)
+    }),
+    key("tables", "catalog_token", |c, v| {
+        Secret::read(v).map(|it| c.tables.catalog_token = it)
+    }),
+    key("tables", "catalog_credential", |c, v| {
+        Secret::read(v).map(|it| c.tables.catalog_credential = it)
+    }),
+    key("tables", "catalog_oauth_url", |c, v| {
+        v.url_or_empty().map(|it| c.tables.catalog_oauth_url = it)
+    }),
+    key("tables", "catalog_scope", |c, v| {
+        v.text().map(|it| c.tables.catalog_scope = it)
     }),
     key("audit", "file", |c, v| {
         v.path_or_empty().map(|path| c.audit.file = path)

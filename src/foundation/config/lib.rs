@@ -26,6 +26,7 @@ mod read;
 pub mod reloaded;
 mod security;
 mod storage;
+mod tables;
 mod value;
 
 use std::collections::BTreeMap;
@@ -52,6 +53,7 @@ pub use security::{
 pub use storage::{
     BucketAddressing, CredentialSource, Storage, StorageLocation, StorageService, UploadChecksum,
 };
+pub use tables::Tables;
 
 /// The complete broker configuration. `config/ottla.toml` documents each key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -94,6 +96,9 @@ pub struct Config {
     pub kerberos: Kerberos,
     /// The cluster links.
     pub links: Links,
+    /// The Iceberg tables.
+    #[doc(hidden)]
+    pub tables: Tables,
     /// Delegation tokens.
     pub delegation_tokens: DelegationTokens,
     /// The audit log.

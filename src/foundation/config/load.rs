@@ -66,6 +66,7 @@ impl Config {
                 config.validate_listeners(),
                 config.validate_security(),
                 config.storage.conflicts(&config.broker.data_dir),
+                config.tables.conflicts(&config.storage),
             ];
             problems.extend(found.into_iter().flatten().map(|(key, what)| {
                 let key = if has_only_list && key.starts_with("kafka.") {

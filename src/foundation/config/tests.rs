@@ -197,6 +197,17 @@ principal_claim = "client_id"
 clock_skew_seconds = 18
 [links]
 profiles_dir = "/etc/ottla/links"
+[tables]
+url = "s3://lake/events"
+memory_bytes = 100000000
+namespace = "events"
+catalog_url = "https://catalog.example.com/api"
+catalog_warehouse = "lake"
+catalog_ca = "/etc/ottla/catalog-ca.crt"
+catalog_token = ""
+catalog_credential = "env:CATALOG_CLIENT"
+catalog_oauth_url = "https://login.example.com/token"
+catalog_scope = "PRINCIPAL_ROLE:ALL"
 [kerberos]
 keytab = "/etc/ottla/ottla.keytab"
 service_name = "events"

@@ -88,6 +88,7 @@ const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
     ("kerberos.clock_skew_seconds", false, false),
     ("delegation_tokens.lifetime_seconds", false, false),
     ("delegation_tokens.renewal_seconds", false, false),
+    ("tables.memory_bytes", false, false),
     ("audit.sample", true, false),
 ];
 

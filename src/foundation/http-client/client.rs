@@ -94,6 +94,44 @@ impl Endpoint {
             .request(method, self.url.clone())
             .timeout(timeout)
     }
+
+    /// Like [`Endpoint::request`], for the path that `segments` add to the URL.
+    pub fn request_below(
+        &self,
+        method: Method,
+        segments: &[&str],
+        query: &[(&str, &str)],
+        timeout: Duration,
+    ) -> RequestBuilder {
+        let mut url = self.url.clone();
+        if let Ok(mut path) = url.path_segments_mut() {
+            path.pop_if_empty().extend(segments);
+        }
+        if !query.is_empty() {
+            url.query_pairs_mut().extend_pairs(query);
+        }
+        self.client.request(method, url).timeout(timeout)
+    }
+}
+
+/// Sends a request, and returns the status and body of any response.
+pub async fn send_any(
+    request: RequestBuilder,
+    bytes_max: usize,
+) -> Result<(u16, Bytes), HttpError> {
+    let response = Response::from(request.send().await.map_err(describe)?);
+    let status = response.status().as_u16();
+    let body = Limited::new(response.into_body(), bytes_max)
+        .collect()
+        .await;
+    Ok((status, body.map_err(without_url)?.to_bytes()))
+}
+
+fn without_url(error: HttpError) -> HttpError {
+    match error.downcast() {
+        Ok(error) => describe(*error).into(),
+        Err(other) => other,
+    }
 }
 
 fn is_loopback(url: &Url) -> bool {
@@ -120,10 +158,7 @@ pub async fn send(request: RequestBuilder) -> Result<Bytes, HttpError> {
     let response = request.send().await.map_err(describe)?;
     read_body(Response::from(response), FILE_BYTES_MAX)
         .await
-        .map_err(|error| match error.downcast() {
-            Ok(error) => describe(*error).into(),
-            Err(other) => other,
-        })
+        .map_err(without_url)
 }
 
 /// Returns a description of the error's root cause that does not include the URL.

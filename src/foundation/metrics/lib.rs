@@ -15,6 +15,7 @@ mod groups;
 mod health;
 mod http;
 mod links;
+mod named;
 pub mod otlp;
 mod queues;
 mod racks;
@@ -23,6 +24,7 @@ mod resources;
 mod schema_memory;
 mod security;
 mod storage;
+mod tables;
 mod topics;
 mod traffic;
 mod transactions;
@@ -55,6 +57,7 @@ pub use resources::{DiskStats, MetricsOrigin, ProcessStats};
 pub use schema_memory::SchemaMemoryMetrics;
 pub use security::SecurityMetrics;
 pub use storage::{BackupStats, StorageStats};
+pub use tables::{TableMetrics, TableStats};
 pub use topics::{TopicStats, TopicTraffic};
 pub use traffic::{ClientName, ClientTraffic, TrafficMeter, TrafficRates, TrafficSampler};
 pub use transactions::TransactionStats;
@@ -195,6 +198,9 @@ pub struct Metrics {
     pub racks: RackMetrics,
     /// The cluster links.
     pub links: LinkMetrics,
+    /// The Iceberg tables.
+    #[doc(hidden)]
+    pub tables: TableMetrics,
     /// The metrics of the write-ahead log's files.
     pub wal: WalMetrics,
     /// The memory budget for schemas.
@@ -362,6 +368,7 @@ impl Metrics {
             contention: ContentionMetrics::register(&mut registry),
             racks: RackMetrics::register(&mut registry),
             links: LinkMetrics::register(&mut registry),
+            tables: TableMetrics::register(&mut registry),
             health: HealthMetrics::register(&mut registry),
             groups: collector(&mut registry),
             topics: collector(&mut registry),
@@ -836,6 +843,8 @@ mod tests {
         metrics
             .links
             .set([("old".to_owned(), LinkStats::default())].into());
+        let tables = || [("orders".to_owned(), TableStats::default())].into();
+        metrics.tables.collect_from(Box::new(tables));
         let text = metrics.encode();
         let of_type = |line: &str| {
             line.strip_prefix("# TYPE ")

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use ottla_base::sync::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
-use prometheus_client::metrics::MetricType::{self, Counter, Gauge};
+use prometheus_client::metrics::MetricType::{Counter, Gauge};
 use prometheus_client::registry::Registry;
+
+use crate::named::{self, Family, Series};
 
 /// One broker's figures for one link.
 #[derive(Clone, Debug, Default)]
@@ -50,12 +52,7 @@ impl LinkMetrics {
     }
 }
 
-enum Series {
-    Single(fn(&LinkStats) -> i64),
-    Labeled(&'static str, fn(&LinkStats) -> &BTreeMap<&'static str, i64>),
-}
-
-const FAMILIES: [(&str, &str, MetricType, Series); 9] = [
+const FAMILIES: [Family<LinkStats>; 9] = [
     (
         "link_lag_offsets",
         "Offsets of the source that the mirrors lack.",
@@ -113,32 +110,8 @@ const FAMILIES: [(&str, &str, MetricType, Series); 9] = [
 ];
 
 impl Collector for LinkMetrics {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let links = self.0.lock().clone();
-        for (name, help, kind, series) in FAMILIES.iter().filter(|_| !links.is_empty()) {
-            let mut family = encoder.encode_descriptor(name, help, None, *kind)?;
-            let mut sample = |labels: &[(&str, &str)], value: i64| {
-                let mut sample = family.encode_family(&labels)?;
-                match kind {
-                    Counter => sample
-                        .encode_counter::<prometheus_client::encoding::NoLabelSet, _, u64>(
-                            &value.unsigned_abs(),
-                            None,
-                        ),
-                    _ => sample.encode_gauge(&value),
-                }
-            };
-            for (link, stats) in &links {
-                match series {
-                    Series::Single(value) => sample(&[("link", link)], value(stats))?,
-                    Series::Labeled(label, values) => {
-                        for (key, value) in values(stats) {
-                            sample(&[("link", link), (label, key)], *value)?;
-                        }
-                    }
-                }
-            }
-        }
-        Ok(())
+        named::encode(encoder, &FAMILIES, "link", &links)
     }
 }

@@ -256,6 +256,8 @@ apis! {
     OttlaLink = 20012: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Lets partitions continue without the data directories that they wait for.
     OttlaAcceptLoss = 20013: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Describes and changes Iceberg tables.
+    OttlaTable = 20014: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
 }
 
 /// The first key of Ottla's admin API, far above Kafka's keys and those of other vendors.

@@ -70,6 +70,7 @@ pub mod streams_group_describe;
 pub mod streams_group_heartbeat;
 pub mod streams_group_topology;
 pub mod sync_group;
+pub mod table;
 pub mod telemetry;
 pub mod txn_offset_commit;
 pub mod unregister_broker;
@@ -175,6 +176,7 @@ pub use streams_group_topology::{
     StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
 };
 pub use sync_group::{SyncGroupRequest, SyncGroupResponse};
+pub use table::{OttlaTableRequest, OttlaTableResponse};
 pub use telemetry::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
     PushTelemetryResponse,

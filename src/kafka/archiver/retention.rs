@@ -78,7 +78,7 @@ impl Leader<'_> {
         let limits = Limits {
             bytes: config.retention_bytes.map(i64::unsigned_abs),
             oldest,
-            kept_from: held,
+            kept_from: self.replica.hold_for_table(held),
         };
         let (state, before) = self.state();
         let Some(NewLogStart { log_start, by }) = self

@@ -17,6 +17,9 @@ use crate::remote::Client;
 use crate::transport::Connector;
 use crate::upload::Signer;
 
+/// The variables that name the Azure storage account.
+pub(crate) const AZURE_ACCOUNT: [&str; 2] = ["AZURE_STORAGE_ACCOUNT_NAME", "AZURE_STORAGE_ACCOUNT"];
+
 pub(crate) fn build(
     service: StorageService,
     bucket: &str,
@@ -202,7 +205,7 @@ fn azure(
     process: &BrokerProcess<'_>,
 ) -> Result<(Arc<dyn Client>, Signer), String> {
     let account = (storage.access_key.clone())
-        .or_else(|| process.first_of(&["AZURE_STORAGE_ACCOUNT_NAME", "AZURE_STORAGE_ACCOUNT"]))
+        .or_else(|| process.first_of(&AZURE_ACCOUNT))
         // The name becomes part of a host name.
         .filter(|name| name.bytes().all(|it| it.is_ascii_alphanumeric()))
         .ok_or("storage.access_key: must be the name of the Azure storage account")?;

@@ -62,6 +62,22 @@ pub fn open_as(
     Ok(Some(store))
 }
 
+/// Returns the URL by which query engines reach an Azure store. Other stores have only one URL.
+#[must_use]
+pub fn engine_url(storage: &Storage) -> Option<String> {
+    let path = storage.url.as_deref()?.strip_prefix("az://")?;
+    let (container, prefix) = path.split_once('/').unwrap_or((path, ""));
+    let variable = || {
+        builders::AZURE_ACCOUNT
+            .iter()
+            .find_map(|it| std::env::var(it).ok())
+    };
+    let account = storage.access_key.clone().or_else(variable)?;
+    Some(format!(
+        "abfss://{container}@{account}.dfs.core.windows.net/{prefix}"
+    ))
+}
+
 /// Checks that a directory store is outside the data directory. Unlike the configuration's own
 /// check, this one resolves relative paths and symbolic links.
 ///

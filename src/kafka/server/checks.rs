@@ -127,6 +127,7 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
         Api::OttlaDeclareBrokerLost | Api::OttlaAcceptLoss => {
             &[(AlterConfigs, Cluster), (Alter, Cluster), (Describe, Topic)]
         }
+        Api::OttlaTable => &[(Describe, Topic), (Read, Topic), (Delete, Topic)],
         Api::OttlaBalance | Api::OttlaLink => &[(Describe, Cluster), (Alter, Cluster)],
         Api::AlterClientQuotas => &[(AlterConfigs, Cluster)],
         Api::DescribeAcls

@@ -37,6 +37,7 @@ use crate::log_limiter::LogLimiter;
 use crate::memory::RequestMemory;
 use crate::scan_cache::ScanCache;
 use crate::schemas::Schemas;
+use crate::tables::TableApi;
 use crate::telemetry::TelemetryQueue;
 use crate::throttle::Throttle;
 
@@ -172,6 +173,9 @@ pub struct Context {
     pub loggers: OnceLock<Arc<dyn Loggers>>,
     /// The cluster links. Set by the program that starts them.
     pub links: Arc<OnceLock<Weak<dyn LinkApi>>>,
+    /// The Iceberg tables. Set by the program that starts them.
+    #[doc(hidden)]
+    pub tables: OnceLock<Weak<dyn TableApi>>,
     /// The static broker configs that DescribeConfigs reports.
     pub broker_configs: Vec<BrokerConfig>,
     /// The path of the data directory, as reported to clients.

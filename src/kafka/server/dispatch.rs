@@ -231,6 +231,7 @@ async fn handle(
         ApiKey::OttlaAcknowledge => run_handler(call, body, share::acknowledge::for_session).await,
         ApiKey::OttlaSchemaRegistry => run_handler(call, body, schema_registry::handle).await,
         ApiKey::OttlaStorage => run_handler(call, body, storage::handle).await,
+        ApiKey::OttlaTable => run_handler(call, body, crate::handlers::table::handle).await,
         ApiKey::OttlaLink => run_handler(call, body, link::handle).await,
         ApiKey::OttlaBalance => run_handler(call, body, balance::handle).await,
         ApiKey::OttlaDescribeBroker => run_handler(call, body, admin::describe_broker).await,

@@ -85,6 +85,7 @@ pub mod storage;
 pub mod streams;
 mod subscription_configs;
 pub mod sync_group;
+pub mod table;
 pub mod telemetry;
 mod topic_view;
 pub mod txn_offset_commit;

@@ -31,6 +31,8 @@ pub mod scan_cache;
 pub mod schemas;
 pub mod session;
 mod stop;
+pub mod table_feature;
+pub mod tables;
 pub mod telemetry;
 pub mod throttle;
 #[doc(hidden)]

@@ -24,6 +24,7 @@ pub mod set;
 mod state;
 mod submission;
 mod submit;
+mod table;
 pub mod watermarks;
 
 #[cfg(test)]
@@ -45,3 +46,4 @@ pub use set::ReplicaSet;
 pub use state::{Replica, close_log, log_config};
 pub use submission::{MirrorGuard, MirrorWrite};
 pub use submission::{Submission, SubmitCallback, SubmitError, Submitted};
+pub use table::CompactionPause;

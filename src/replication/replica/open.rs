@@ -80,6 +80,7 @@ impl Replica {
             awaits_election: false.into(),
             may_be_mirror: false.into(),
             demoting_in: 0.into(),
+            compaction_pauses: 0.into(),
             flusher,
             config,
             compaction: Mutex::default(),

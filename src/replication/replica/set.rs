@@ -35,8 +35,27 @@ pub struct ReplicaSet {
     version: AtomicU64,
     activity: Arc<Activity>,
     /// The mirrors whose leader has changed, which only the cluster links wait for.
-    changed_mirrors: Mutex<BTreeSet<PartitionId>>,
-    mirror_changed: tokio::sync::Notify,
+    changed_mirrors: ChangedLeaders,
+    /// The same for topics with a table.
+    changed_tables: ChangedLeaders,
+}
+
+/// The partitions that this broker has started or stopped leading. Only one task may wait for them.
+#[derive(Default)]
+pub struct ChangedLeaders(Mutex<BTreeSet<PartitionId>>, tokio::sync::Notify);
+
+impl ChangedLeaders {
+    /// Adds a partition.
+    pub fn notify(&self, id: PartitionId) {
+        self.0.lock().insert(id);
+        self.1.notify_one();
+    }
+
+    /// Waits for partitions, and removes them.
+    pub async fn take(&self) -> BTreeSet<PartitionId> {
+        self.1.notified().await;
+        std::mem::take(&mut *self.0.lock())
+    }
 }
 
 #[derive(Default)]
@@ -164,14 +183,18 @@ impl ReplicaSet {
 
     /// Records that this broker has started or stopped leading a mirror.
     pub fn notify_mirror(&self, id: PartitionId) {
-        self.changed_mirrors.lock().insert(id);
-        self.mirror_changed.notify_one();
+        self.changed_mirrors.notify(id);
     }
 
     /// Waits for [`Self::notify_mirror`], and returns its partitions. Only one task may wait.
     pub async fn changed_mirrors(&self) -> BTreeSet<PartitionId> {
-        self.mirror_changed.notified().await;
-        std::mem::take(&mut *self.changed_mirrors.lock())
+        self.changed_mirrors.take().await
+    }
+
+    /// Returns the changes of leaders in topics that have a table.
+    #[doc(hidden)]
+    pub const fn changed_tables(&self) -> &ChangedLeaders {
+        &self.changed_tables
     }
 
     /// Adds or replaces a partition.

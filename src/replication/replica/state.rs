@@ -1,6 +1,6 @@
 //! An open replica: its watermarks, configs, retention and commands.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
@@ -58,6 +58,7 @@ pub struct Replica {
     pub(super) may_be_mirror: AtomicBool,
     /// The term in which this leader waits to demote the partition, or 0.
     pub(super) demoting_in: AtomicU64,
+    pub(super) compaction_pauses: AtomicU8,
     pub(super) flusher: Arc<Flusher>,
     pub(super) config: Mutex<Arc<TopicConfig>, order::Config>,
     pub(super) compaction: Mutex<CompactionStatus>,

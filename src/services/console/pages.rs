@@ -21,6 +21,7 @@ pub(super) mod reset;
 pub(super) mod slow;
 pub(super) mod subject;
 pub(super) mod subjects;
+pub(super) mod tables;
 mod tabs;
 pub(super) mod topic;
 mod topic_activity;

@@ -7,8 +7,8 @@ use crate::confirmation::PlanResult;
 use crate::page_request::{PageRequest, PageResult};
 use crate::pages::{
     acls, backups, configs, group, groups, links, message, messages, overview, partitions, produce,
-    queue_create, queues, quotas, reset, slow, subject, subjects, topic, topics, transactions,
-    users,
+    queue_create, queues, quotas, reset, slow, subject, subjects, tables, topic, topics,
+    transactions, users,
 };
 use ottla_http_server::guard::Access;
 use ottla_http_server::guard::Access::{Full, Look};
@@ -77,6 +77,7 @@ static PAGES: &[Route] = &[
     route!("/backups", backups::show),
     // A link's problems name the source's addresses, users and ACLs.
     route!("/links", links::show),
+    route!("/tables", tables::show),
     route!("/messages", messages::show),
     route!("/message", message::show),
     route!("/message/value", message::download),

@@ -26,6 +26,7 @@ pub(crate) struct Dispatcher {
     site: Arc<Site>,
     authenticator: Authenticator,
     limits: Arc<BodyLimits>,
+    table_namespace: Arc<str>,
     pub(crate) pool: Arc<Pool>,
 }
 
@@ -78,6 +79,7 @@ impl Dispatcher {
         Self {
             context: Arc::clone(context),
             pool: Pool::new(Arc::clone(&site)),
+            table_namespace: site.config.tables.namespace.as_str().into(),
             site,
             authenticator: Authenticator::new("gateway"),
             limits: BodyLimits::new(BODY_BYTES_MAX, BUDGET_BYTES).into(),
@@ -132,6 +134,7 @@ impl Dispatcher {
             pool: Arc::clone(&self.pool),
             limits: Arc::clone(&self.limits),
             clock: Arc::clone(&self.context.clock),
+            table_namespace: Arc::clone(&self.table_namespace),
             caller,
             target,
             headers: head.headers,

@@ -3,6 +3,7 @@
 //! It is a Kafka client that uses each caller's own credentials (decision 29). It has its own
 //! threads, so parsing a large body does not delay the broker's clients.
 
+mod catalog;
 mod convert;
 mod dispatcher;
 mod error;

@@ -34,6 +34,7 @@ pub(crate) struct Request {
     pub(crate) pool: Arc<Pool>,
     pub(crate) limits: Arc<BodyLimits>,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) table_namespace: Arc<str>,
     pub(crate) caller: Option<Authorization>,
     pub(crate) target: Target,
     pub(crate) headers: HeaderMap,

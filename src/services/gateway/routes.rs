@@ -6,6 +6,7 @@ use ottla_client::Acknowledge;
 use ottla_http_server::guard::Access;
 use ottla_net::BoxFuture;
 
+use crate::catalog::{self, Wanted};
 use crate::error::{ApiError, ApiResult, NOT_FOUND};
 use crate::request::{Request, json_response};
 use crate::{groups, produce, queues, read, rest_proxy, topics};
@@ -52,6 +53,14 @@ static ROUTES: &[Route] = routes! {
     POST "/v1/queues/{group}/reject" Full |request, names| queues::settle(request, names[0], Acknowledge::Reject).await;
     POST "/v1/queues/{group}/renew" Full |request, names| queues::settle(request, names[0], Acknowledge::Renew).await;
 
+    GET "/iceberg/v1/config" Look |_, _| catalog::config();
+    GET "/iceberg/v1/namespaces" Look |request, _| catalog::get(request, Wanted::Namespaces).await;
+    GET "/iceberg/v1/namespaces/{namespace}" Look |request, names| catalog::get(request, Wanted::Namespace(names[0])).await;
+    HEAD "/iceberg/v1/namespaces/{namespace}" Look |request, names| catalog::exists(request, Wanted::Namespace(names[0])).await;
+    GET "/iceberg/v1/namespaces/{namespace}/tables" Look |request, names| catalog::get(request, Wanted::Tables(names[0])).await;
+    GET "/iceberg/v1/namespaces/{namespace}/tables/{table}" Full |request, names| catalog::get(request, Wanted::Table(names[0], names[1])).await;
+    HEAD "/iceberg/v1/namespaces/{namespace}/tables/{table}" Full |request, names| catalog::exists(request, Wanted::Table(names[0], names[1])).await;
+
     GET "/brokers" Look |request, _| rest_proxy::brokers(request).await;
     GET "/topics" Look |request, _| rest_proxy::topics(request).await;
     GET "/topics/{topic}" Look |request, names| rest_proxy::topic(request, names[0]).await;
@@ -77,6 +86,9 @@ pub(crate) fn find(method: &str, path: &[&str]) -> Result<&'static Route, Box<Re
     }
     let allowed = routes.map(|it| it.method).collect::<Vec<_>>().join(", ");
     let why = match path {
+        ["iceberg", ..] if !["GET", "HEAD"].contains(&method) => {
+            return Err(catalog::read_only().into());
+        }
         _ if !allowed.is_empty() => {
             let error = ApiError::new(405, format!("This path supports {allowed}."));
             return Err(([(header::ALLOW, allowed)], error).into_response().into());

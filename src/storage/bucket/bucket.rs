@@ -310,7 +310,7 @@ impl Bucket {
     /// Stores an object. `generation` is the result of [`Bucket::generation`] that its name holds.
     pub async fn put(&self, generation: u32, name: &str, bytes: Bytes) -> Result<(), StoreError> {
         self.check_generation(generation).await?;
-        self.send(name, bytes, PutMode::Overwrite).await
+        self.put_unchecked(name, bytes, PutMode::Overwrite).await
     }
 
     /// Stores a sealed object under a name that a copy of this cluster could choose too. Replaces
@@ -322,7 +322,10 @@ impl Bucket {
         object: Bytes,
     ) -> Result<(), StoreError> {
         self.check_generation(generation).await?;
-        match self.send(name, object.clone(), PutMode::Create).await {
+        match self
+            .put_unchecked(name, object.clone(), PutMode::Create)
+            .await
+        {
             Err(StoreError::Exists(_)) => {}
             outcome => return outcome,
         }
@@ -336,7 +339,13 @@ impl Bucket {
         }
     }
 
-    async fn send(&self, name: &str, bytes: Bytes, mode: PutMode) -> Result<(), StoreError> {
+    /// Stores an object. The caller must have checked the ownership.
+    pub async fn put_unchecked(
+        &self,
+        name: &str,
+        bytes: Bytes,
+        mode: PutMode,
+    ) -> Result<(), StoreError> {
         let size = bytes.len() as u64;
         let request = || self.store.put(name, bytes.clone(), mode);
         self.request(size, |it| &mut it.puts, request).await?;
@@ -348,12 +357,17 @@ impl Bucket {
     pub async fn delete(&self, generation: u32, names: &[String]) -> Result<(), StoreError> {
         for names in names.chunks(LIST_PAGE) {
             self.check_generation(generation).await?;
-            // A store without bulk deletion needs a request for each name.
-            let allowance = names.len() as u64 * SLOWEST_BYTES_PER_SECOND / 10;
-            self.request(allowance, |it| &mut it.deletes, || self.store.delete(names))
-                .await?;
+            self.delete_unchecked(names).await?;
         }
         Ok(())
+    }
+
+    /// Deletes up to [`LIST_PAGE`] objects. The caller must have checked the ownership.
+    pub async fn delete_unchecked(&self, names: &[String]) -> Result<(), StoreError> {
+        // A store without bulk deletion needs a request for each name.
+        let allowance = names.len() as u64 * SLOWEST_BYTES_PER_SECOND / 10;
+        self.request(allowance, |it| &mut it.deletes, || self.store.delete(names))
+            .await
     }
 }
 

@@ -34,6 +34,7 @@ pub mod queues;
 pub mod schemas;
 pub mod shard;
 pub mod state_codec;
+pub mod tables;
 pub mod topic_config;
 pub mod transaction_state;
 pub mod transactions;

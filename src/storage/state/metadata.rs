@@ -50,6 +50,7 @@ pub mod round_robin;
 mod schemas;
 mod state;
 pub mod storage;
+mod tables;
 mod tiering;
 pub mod topics;
 mod upgrade;

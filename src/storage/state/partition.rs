@@ -24,6 +24,7 @@ use crate::mirror::{MirrorCommand, MirrorState};
 use crate::producer_state::{ExpiredProducer, ProducerState};
 use crate::queues::{QueueCommand, QueueStates, StoredQueue};
 use crate::state_codec::{Reader, StateError, Writer};
+use crate::tables::{TableCommand, TableProgress};
 use crate::transaction_state::{TransactionOffsets, TransactionState};
 use crate::{CommittedEntry, MachineError, Payload, StateMachine};
 
@@ -40,6 +41,9 @@ struct PartitionExtensions {
     /// The state of a mirror. Requires cluster version 16.
     #[prost(bytes = "vec", optional, tag = "3")]
     mirror: Option<Vec<u8>>,
+    /// The progress of the topic's table. Requires cluster version 17.
+    #[prost(message, optional, boxed, tag = "4")]
+    table: Option<Box<TableProgress>>,
 }
 
 const SNAPSHOT_VERSION: u8 = 1;
@@ -71,6 +75,8 @@ const QUEUE: u8 = 5;
 const ARCHIVE: u8 = 6;
 /// Requires cluster version 16.
 const MIRROR: u8 = 7;
+/// Requires cluster version 17.
+const TABLE: u8 = 8;
 
 /// The maximum number of producers in one [`Command::ExpireProducers`].
 pub const EXPIRED_MAX: usize = 10_000;
@@ -93,6 +99,9 @@ pub enum Command {
     Archive(Box<ArchiveCommand>),
     /// Changes the state of a mirror.
     Mirror(MirrorCommand),
+    /// Changes the progress of the topic's table.
+    #[doc(hidden)]
+    Table(TableCommand),
 }
 
 impl Command {
@@ -126,6 +135,7 @@ impl Command {
                 command.write(&mut out);
                 out.finish()
             }
+            Self::Table(command) => finish_snapshot(Writer::tagged(TABLE), command),
             Self::Archive(command) => {
                 let mut out = Writer::tagged(ARCHIVE);
                 command.write(&mut out);
@@ -170,6 +180,7 @@ impl Command {
             CLEANED => read_completed_pass(&mut from).map(|(upto, at)| Self::Cleaned(upto, at))?,
             QUEUE => return QueueCommand::read(from).map(Self::Queue),
             MIRROR => return MirrorCommand::read(from).map(Self::Mirror),
+            TABLE => return read_extensions(from).map(Self::Table),
             ARCHIVE => return Ok(Self::Archive(ArchiveCommand::read(from)?.into())),
             tag => {
                 return Err(StateError::Newer {
@@ -197,6 +208,7 @@ pub struct PartitionState {
     /// Boxed, because most partitions never have an archive.
     archive: Option<Box<ArchiveState>>,
     mirror: Option<Box<MirrorState>>,
+    table: Option<Box<TableProgress>>,
 }
 
 impl PartitionState {
@@ -275,6 +287,13 @@ impl PartitionState {
     #[must_use]
     pub fn mirror(&self) -> Option<&MirrorState> {
         self.mirror.as_deref()
+    }
+
+    /// Returns the partition's progress in the topic's latest table.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn table(&self) -> Option<&TableProgress> {
+        self.table.as_deref()
     }
 
     /// Returns whether only a cluster link may write to the partition.
@@ -432,6 +451,7 @@ impl StateMachine for PartitionState {
                 match Command::decode(bytes).map_err(MachineError::Command)? {
                     Command::LogStart(offset) => self.move_log_start(offset),
                     Command::Mirror(command) => self.apply_mirror(&command, entry.id.term),
+                    Command::Table(command) => self.table.get_or_insert_default().apply(command),
                     Command::Queue(command) => {
                         self.queues.apply(command, self.log_start);
                         self.touch_archive();
@@ -514,6 +534,7 @@ impl StateMachine for PartitionState {
                 queues,
                 archive,
                 mirror,
+                table: self.table.clone(),
             },
         )
     }
@@ -566,6 +587,7 @@ impl StateMachine for PartitionState {
                 values,
                 archive: archive.transpose()?.map(Box::new),
                 mirror: mirror.transpose()?.map(Box::new),
+                table: extensions.table,
                 queues: QueueStates::from_stored(extensions.queues)?,
             })
         };

@@ -604,6 +604,9 @@ pub struct TopicConfig {
     pub copy_lag: Option<tiering::CopyLag>,
     /// `ottla.backup.enable`, which matters only for a compacted topic.
     pub is_backed_up: bool,
+    /// `ottla.table.enable`.
+    #[doc(hidden)]
+    pub has_table: bool,
     /// The schema validation, or `None` if it is off.
     pub schemas: Option<std::sync::Arc<SchemaRules>>,
 }
@@ -681,6 +684,7 @@ impl TopicConfig {
                 .then(|| tiering::CopyLag::resolve(number))
                 .flatten(),
             is_backed_up: is_on(tiering::BACKUP_ENABLE),
+            has_table: is_on("ottla.table.enable"),
             schemas: Some(topic)
                 .filter(|topic| topic.keys().any(|name| is_schema_config(name)))
                 .and_then(|_| SchemaRules::resolve(text))

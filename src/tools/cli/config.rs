@@ -103,6 +103,8 @@ pub(super) fn paths(config: &mut Config) -> impl Iterator<Item = &mut PathBuf> {
         &mut admin.otlp_authorization,
         &mut config.storage.secret_key,
         &mut config.delegation_tokens.secret,
+        &mut config.tables.catalog_token,
+        &mut config.tables.catalog_credential,
     ];
     let secrets = secrets
         .into_iter()
@@ -120,6 +122,7 @@ pub(super) fn paths(config: &mut Config) -> impl Iterator<Item = &mut PathBuf> {
         &mut config.storage.ca,
         &mut config.kerberos.keytab,
         &mut config.links.profiles_dir,
+        &mut config.tables.catalog_ca,
     ];
     let listeners = config.kafka.listener_certificates.values_mut();
     let ports = [

@@ -68,6 +68,7 @@ mod tests {
         queue: create config reset purge redrive
         quota: delete
         schema: delete import
+        table: rebuild drop expire
         topic: delete alter trim compact import
         txn: abort
         user: create set delete";
@@ -94,6 +95,7 @@ mod tests {
         quota: set list
         schema: list get register check diff config export
         support: bundle
+        table: list describe
         topic: create list describe add-partitions export
         txn: list describe
         user: list";

@@ -25,6 +25,7 @@ mod safe_stop;
 pub mod serve;
 mod spellings;
 pub mod support;
+mod tables;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -37,7 +38,7 @@ use ottla_cli_common::output::print_text;
 use ottla_client_commands::hints::Hints;
 use ottla_client_commands::{
     acl, apply, broker, consume, group, link, migrate, partition, produce, profile, queue, quota,
-    schema, top, topic, txn, user,
+    schema, table, top, topic, txn, user,
 };
 
 /// A distributed event-streaming broker that speaks the Apache Kafka protocol.
@@ -69,6 +70,7 @@ enum Command {
     Top(top::Args),
     Migrate(migrate::Args),
     Link(link::Args),
+    Table(table::Args),
     Bench(ottla_bench::Args),
     Profile(profile::Args),
     Config(config::Args),
@@ -183,6 +185,7 @@ pub fn run_with_version(
         Command::Consume(args) => consume::run(&args),
         Command::Top(args) => top::run(&args),
         Command::Link(args) => link::run(&args),
+        Command::Table(args) => table::run(&args),
         Command::Apply(args) => apply::run(&args),
         Command::Migrate(args) => migrate::run(&args),
         Command::Bench(args) => ottla_bench::run(&args),

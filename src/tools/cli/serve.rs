@@ -214,6 +214,13 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
     if let Err(error) = start_console(&broker, &config) {
         tracing::warn!(%error, "could not start the console");
     }
+    let tables = match crate::tables::start(broker.context(), &config).await {
+        Ok(tables) => tables,
+        Err(error) => {
+            tracing::error!(%error, "could not start the broker");
+            return stop_broker(broker, Exit::Failed).await;
+        }
+    };
     let (registry, gateway) = match open_http_ports(&broker, &config).await {
         Ok(ports) => ports,
         Err(error) => {
@@ -262,7 +269,7 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
             Exit::Failed
         }
     };
-    drop(links);
+    drop((links, tables));
     tokio::join!(
         OptionFuture::from(registry.map(OpenPort::close)),
         OptionFuture::from(gateway.map(Gateway::close))

@@ -20,6 +20,7 @@ pub mod quota;
 mod record_json;
 pub mod schema;
 mod stop;
+pub mod table;
 pub mod top;
 pub mod topic;
 pub mod txn;

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import json
+import re
 import subprocess
 import time
 from collections import Counter
@@ -183,6 +184,10 @@ def sales(evidence: Evidence) -> str:
     table, outbox = read_tables(evidence.files / "postgres", "sales", "outbox")
     expect("the table", table, [{"currency": "EUR"} | it for it in sold])
     expect("sent rows of the outbox", [it["sent"] for it in outbox], [True] * 4)
+
+    totals = re.findall(r"([A-Z]{3}) +│ +(\d+) │ +(\d+)", (evidence.files / "totals.txt").read_text())
+    cents = {name: [it["cents"] for it in table if it["currency"] == name] for name in {it["currency"] for it in table}}
+    expect("the totals from SQL", totals, [(name, str(len(it)), str(sum(it))) for name, it in sorted(cents.items())])
 
     versions = evidence.ottla("schema", "list", "example.sales-value")["versions"]
     expect("versions in the registry", len(versions), 2)

@@ -672,6 +672,7 @@ pub const DIFFERENCES: &[Difference] = &[
         "absent",
         "*",
     ),
+    differs("durability-config", "*[ottla.table.*]*", "absent", "*"),
     differs("durability-config", "*[confluent.*]*", "absent", "*"),
     differs("durability-config", "*[redpanda.*]*", "absent", "*"),
     differs("durability-config", "*[ottla.schema.*]*", "absent", "*"),

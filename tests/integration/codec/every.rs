@@ -122,6 +122,7 @@ pub fn both_messages(visit: &mut impl Visit, api: ApiKey, version: i16) {
         ApiKey::OttlaStorage => both::<OttlaStorageRequest>(visit, version),
         ApiKey::OttlaLink => both::<OttlaLinkRequest>(visit, version),
         ApiKey::OttlaBalance => both::<OttlaBalanceRequest>(visit, version),
+        ApiKey::OttlaTable => both::<OttlaTableRequest>(visit, version),
         ApiKey::OttlaAcceptLoss => both::<OttlaAcceptLossRequest>(visit, version),
     }
 }

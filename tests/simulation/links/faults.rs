@@ -46,6 +46,8 @@ impl World {
                 Fault::PowerCut => self.fleet.cut_power(broker),
                 Fault::Isolate => self.cut(broker, own),
                 Fault::Separate => self.cut(broker, other),
+                // A broker needs a free block to start, and the scripts wait for its start.
+                Fault::FullDisk if self.fleet.running(broker).is_none() => {}
                 Fault::FullDisk => self.fleet.cluster.brokers[broker]
                     .disk()
                     .set_capacity(Some(0)),
@@ -68,7 +70,9 @@ impl World {
         for broker in self.fleet.cluster.brokers.iter() {
             broker.disk().set_capacity(None);
         }
-        self.fleet.run_brokers(TARGET.end).await;
+        self.fleet
+            .run_brokers(self.fleet.cluster.brokers.len())
+            .await;
     }
 
     /// Returns the topic's open replicas on these brokers.

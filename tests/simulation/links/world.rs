@@ -94,7 +94,12 @@ impl World {
                 ..Default::default()
             });
         }
-        fleet.run_brokers(TARGET.end).await;
+        Self::of_clusters(fleet, plan, TARGET).await
+    }
+
+    /// Starts the brokers. A world with one cluster has the source as its target.
+    pub async fn of_clusters(fleet: Fleet, plan: FleetPlan, target: Range<usize>) -> Self {
+        fleet.run_brokers(target.end).await;
         let side = |brokers, seed| {
             let mut side = Context::new(
                 &fleet.cluster.with_members(brokers),
@@ -107,8 +112,8 @@ impl World {
         Self {
             seed: plan.seed,
             source: side(SOURCE, plan.seed),
-            target: side(TARGET, !plan.seed),
-            target_brokers: TARGET,
+            target: side(target.clone(), !plan.seed),
+            target_brokers: target,
             fleet: Rc::new(fleet),
             model: Rc::default(),
         }

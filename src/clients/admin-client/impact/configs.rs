@@ -251,9 +251,9 @@ impl Inspector<'_> {
         for (&loss, topics) in losses {
             let topics: &Vec<String> = &topics.iter().cloned().collect();
             let timestamp = match loss {
-                Loss::Time { new: ms, .. } | Loss::QueueHold { retention_ms: ms } => {
-                    now.saturating_sub(ms).max(0)
-                }
+                Loss::Time { new: ms, .. }
+                | Loss::QueueHold { retention_ms: ms }
+                | Loss::TableHold { retention_ms: ms } => now.saturating_sub(ms).max(0),
                 Loss::Tiering => EARLIEST_LOCAL,
                 _ => LATEST,
             };

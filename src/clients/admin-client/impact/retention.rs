@@ -2,6 +2,7 @@
 
 use ottla_cli_common::quantity::{format_duration, format_size};
 use ottla_state::group_config::{DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, RETENTION_HOLD};
+use ottla_state::tables;
 use ottla_state::topic_config::tiering::{BACKUP_ENABLE, REMOTE_ENABLE};
 use ottla_state::topic_config::{
     BrokerValues, RETENTION_QUEUES, TopicConfig, Values, WAIT_FOR_QUEUES,
@@ -10,7 +11,7 @@ use ottla_state::topic_config::{
 const RECORD_TTL: &str = "share.record.ttl.ms";
 
 /// The topic configs that decide which records are kept. Their broker defaults do so too.
-pub(super) const TOPIC_CONFIGS: [&str; 10] = [
+pub(super) const TOPIC_CONFIGS: [&str; 11] = [
     "cleanup.policy",
     "delete.retention.ms",
     "min.compaction.lag.ms",
@@ -20,6 +21,7 @@ pub(super) const TOPIC_CONFIGS: [&str; 10] = [
     BACKUP_ENABLE,
     REMOTE_ENABLE,
     RETENTION_QUEUES,
+    tables::ENABLE,
     WAIT_FOR_QUEUES,
 ];
 
@@ -50,6 +52,9 @@ pub(super) enum Loss {
         new: i64,
     },
     QueueHold {
+        retention_ms: i64,
+    },
+    TableHold {
         retention_ms: i64,
     },
     Tiering,
@@ -102,6 +107,9 @@ impl Loss {
         if before.waits_for_queues && (!after.waits_for_queues || waits_for_fewer) {
             losses.extend(retention_ms.map(|retention_ms| Self::QueueHold { retention_ms }));
         }
+        if before.has_table && !after.has_table {
+            losses.extend(retention_ms.map(|retention_ms| Self::TableHold { retention_ms }));
+        }
         if before.tiering.is_enabled && !is_tiered {
             losses.push(Self::Tiering);
         }
@@ -131,6 +139,9 @@ impl Loss {
                 format!("shorten {config} of {topics} from {old} to {new}")
             }
             Self::QueueHold { .. } => format!("let retention delete unfinished jobs in {topics}"),
+            Self::TableHold { .. } => {
+                format!("let retention delete records of {topics} that are not in a table yet")
+            }
             Self::Tiering => format!("disable tiered storage for {topics}"),
             Self::Backup => format!("disable the backup of {topics}"),
             Self::MissingReplicas => {
@@ -206,7 +217,8 @@ mod tests {
         min.insync.replicas ottla.durability preallocate remote.log.copy.disable
         remote.log.delete.on.disable segment.bytes segment.index.bytes segment.jitter.ms segment.ms
         max.decompressed.message.bytes remote.copy.lag.bytes
-        remote.copy.lag.ms
+        remote.copy.lag.ms ottla.table.commit.ms ottla.table.maintenance.enable
+        ottla.table.snapshot.retention.ms ottla.table.value.format
 
         consumer.assignment.interval.ms consumer.heartbeat.interval.ms consumer.session.timeout.ms
         share.assignment.interval.ms share.assignment.mode share.auto.offset.reset
@@ -255,6 +267,11 @@ mod tests {
             (tiered, "remote.storage.enable=false", "disable tiered"),
             (waits, "ottla.retention.wait.for.queues=false", "jobs"),
             (waits, "ottla.retention.queues=declared", "jobs"),
+            (
+                "ottla.table.enable=true",
+                "ottla.table.enable=false",
+                "not in a table",
+            ),
         ] {
             let losses = Loss::between(&values(old), &values(&format!("{old} {change}")));
             let text: String = losses.iter().map(|it| it.describe("t")).collect();

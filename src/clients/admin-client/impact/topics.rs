@@ -11,6 +11,7 @@ use super::inspector::{Inspector, Offsets, until};
 use super::summary::Impact;
 use crate::group_offsets::Partition;
 use crate::leader_queries::{EARLIEST, LATEST};
+use crate::tables::{self, TableAction, TableState};
 use crate::topics::latest_topic_configs;
 
 impl Inspector<'_> {
@@ -22,6 +23,32 @@ impl Inspector<'_> {
         let why = format!("topic {} is managed by the brokers", kind.topic());
         self.impact.refusal = Some(why);
         true
+    }
+
+    /// Warns of the records that the selected topics' tables would never get.
+    async fn warn_about_tables(&mut self) {
+        let request = tables::request(TableAction::Names, "");
+        let names = until(
+            self.deadline,
+            tables::call::<Vec<String>>(self.client, &request),
+        )
+        .await;
+        for name in names.and_then(Result::ok).unwrap_or_default() {
+            if !self.topics.contains_key(&name) {
+                continue;
+            }
+            let status = until(self.deadline, tables::describe(self.client, &name)).await;
+            let lacks = match status.and_then(Result::ok) {
+                Some(it) if it.lag_offsets > 0 => {
+                    format!("will never get the last {} offsets", it.lag_offsets)
+                }
+                Some(it) if it.state == TableState::Running => "has all records".to_owned(),
+                _ => "may lack the last records".to_owned(),
+            };
+            self.impact
+                .warnings
+                .push(format!("table {name} is kept, and {lacks}"));
+        }
     }
 
     /// Records a refusal if the topic is known to lack this cleanup policy.
@@ -51,6 +78,7 @@ pub async fn of_topic_deletion(client: &mut Client, topics: &[&str]) -> Impact {
         inspector.impact.effects.push(effect);
     }
     inspector.warn_about_queues(|_| i64::MAX).await;
+    inspector.warn_about_tables().await;
     inspector.impact
 }
 

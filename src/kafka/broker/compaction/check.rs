@@ -321,6 +321,10 @@ impl CompactionCheck {
         }
 
         let (state, marks) = (self.state(), self.replica.watermarks());
+        // A table that starts to read later reads at least up to these watermarks.
+        if self.replica.table_prevents_compaction() {
+            return Ok(Some("the topic's table"));
+        }
         let horizon = state.horizon(&config, self.expiry_time(), marks.last_stable());
         let expires = horizon > state.cleaning().horizon
             && log.first_expiring().is_some_and(|first| first < horizon);

@@ -67,6 +67,7 @@ impl BrokerComponents {
             formation: ClusterFormation::new(config, self.home.last_life.is_none()),
             throttle: server::throttle::Throttle::default(),
             loggers: std::sync::OnceLock::new(),
+            tables: std::sync::OnceLock::new(),
             links: Arc::clone(&self.partitions.links),
             broker_configs: server::configs::broker_configs(
                 config,

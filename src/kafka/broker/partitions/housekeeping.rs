@@ -380,7 +380,7 @@ async fn apply_retention(
     if round.by_time && replica.term().is_some() {
         partitions.queues.resume_dead_letters(replica);
     }
-    let kept_from = partitions.queues.retention_limit(replica);
+    let kept_from = replica.hold_for_table(partitions.queues.retention_limit(replica));
     let look = move || {
         looked_at.roll_by_age(now)?;
         looked_at.retention_due_keeping(now, round.by_time, may_empty, kept_from)

@@ -79,6 +79,9 @@ impl Partitions {
         if replica.is_mirror() {
             self.replicas.notify_mirror(id);
         }
+        if replica.config().has_table {
+            self.replicas.changed_tables().notify(id);
+        }
         if replica.coordinates() {
             match term {
                 Some(_) => self.start_coordinator(&replica),

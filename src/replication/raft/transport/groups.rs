@@ -207,7 +207,7 @@ pub trait VotePolicy: Send + Sync + std::fmt::Debug {
 /// Returns the log start offset and high watermark of a partition that is open on this broker.
 type OffsetsSource = Box<dyn Fn(PartitionId) -> Option<Range<Offset>> + Send + Sync>;
 
-/// Handles a request of another broker's cluster links. Returns `None` once they have stopped.
+/// Handles a request of another broker's cluster links or tables. Returns `None` once they have stopped.
 type ForwardHandler =
     Box<dyn Fn(bytes::Bytes) -> Option<BoxFuture<'static, bytes::Bytes>> + Send + Sync>;
 
@@ -219,6 +219,7 @@ pub struct Groups {
     logs: RwLock<BTreeMap<PartitionId, Weak<Log>>>,
     offsets: OnceLock<OffsetsSource>,
     pub(super) forwarded: OnceLock<ForwardHandler>,
+    pub(super) forwarded_to_tables: OnceLock<ForwardHandler>,
 }
 
 impl std::fmt::Debug for Groups {
@@ -270,6 +271,12 @@ impl Groups {
     /// Sets the handler of the requests that cluster links forward. Call this only once.
     pub fn handle_forwarded(&self, handler: ForwardHandler) {
         self.forwarded.get_or_init(|| handler);
+    }
+
+    /// The same for Iceberg tables.
+    #[doc(hidden)]
+    pub fn handle_forwarded_to_tables(&self, handler: ForwardHandler) {
+        self.forwarded_to_tables.get_or_init(|| handler);
     }
 
     pub(super) fn readable_offsets(&self, group: PartitionId) -> Option<Range<Offset>> {

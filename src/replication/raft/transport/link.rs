@@ -173,11 +173,29 @@ impl Link {
 
     /// Sends a request to the peer's cluster links, and returns their response.
     pub fn forward(&self, json: bytes::Bytes) -> BoxFuture<'_, Result<bytes::Bytes, String>> {
+        self.forward_to(json, false)
+    }
+
+    /// Sends a request to the peer's Iceberg tables, and returns their response.
+    #[doc(hidden)]
+    pub fn forward_to_tables(
+        &self,
+        json: bytes::Bytes,
+    ) -> BoxFuture<'_, Result<bytes::Bytes, String>> {
+        self.forward_to(json, true)
+    }
+
+    fn forward_to(
+        &self,
+        json: bytes::Bytes,
+        is_for_tables: bool,
+    ) -> BoxFuture<'_, Result<bytes::Bytes, String>> {
+        let request = proto::ForwardRequest {
+            json,
+            is_for_tables,
+        };
         Box::pin(async {
-            let reply = self
-                .data()
-                .forward(self.request(proto::ForwardRequest { json }))
-                .await;
+            let reply = self.data().forward(self.request(request)).await;
             reply
                 .map(|it| it.into_inner().json)
                 .map_err(|it| it.message().to_owned())

@@ -303,7 +303,10 @@ impl Replication for Service {
         request: Request<proto::ForwardRequest>,
     ) -> Result<Response<proto::ForwardReply>, Status> {
         self.check(&request)?;
-        let handler = self.node.groups().forwarded.get();
+        let handler = match request.get_ref().is_for_tables {
+            true => self.node.groups().forwarded_to_tables.get(),
+            false => self.node.groups().forwarded.get(),
+        };
         let reply = handler.and_then(|handle| handle(request.into_inner().json));
         let json = reply
             .ok_or_else(|| Status::unavailable("it is starting or stopping"))?

@@ -95,7 +95,7 @@ impl Bucket {
             lease_name(generation, number),
             envelope::seal(&value.to_be_bytes()),
         );
-        match self.send(&name, object, PutMode::Create).await {
+        match self.put_unchecked(&name, object, PutMode::Create).await {
             Err(StoreError::Exists(_)) => self.read_lease(generation, number).await,
             outcome => outcome.map(|()| value),
         }
@@ -167,7 +167,7 @@ impl Bucket {
             owner_name(generation),
             envelope::seal(&owner.encode_to_vec()),
         );
-        match self.send(&name, object, PutMode::Create).await {
+        match self.put_unchecked(&name, object, PutMode::Create).await {
             Ok(()) => Ok(owner),
             Err(StoreError::Exists(_)) => self.read_owner_of(generation).await,
             Err(error) => Err(error),

@@ -346,6 +346,7 @@ impl ClusterMetadata {
             self.broker_configs.remove(&broker);
             self.access.listeners.remove(&broker);
             self.missing.epochs.remove(&broker);
+            self.tables.brokers.remove(&broker);
         }
         fits
     }

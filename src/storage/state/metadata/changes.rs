@@ -19,6 +19,7 @@ use super::state::ClusterMetadata;
 use super::storage::StorageChange;
 use crate::access;
 use crate::links::LinkChange;
+use crate::tables::TableChange;
 use crate::topic_config::DURABILITY;
 
 impl ClusterMetadata {
@@ -49,6 +50,15 @@ impl ClusterMetadata {
                 return;
             }
             Record::Link(LinkChange::Mirror(topic, _)) => (all_of(*topic), None),
+            // The table moves to the topic that now has its name.
+            Record::Table(TableChange::Rebuilt(name)) => match self.topic(name) {
+                Some(topic) => (all_of(topic.id), None),
+                None => return,
+            },
+            Record::Table(change) => match change.name().and_then(|it| self.tables.get(it)) {
+                Some(table) => (all_of(table.topic), None),
+                None => return,
+            },
             Record::Balancer(_) => {
                 self.changes.balancer_changed = at;
                 return;
@@ -155,6 +165,10 @@ impl ClusterMetadata {
             | Record::Access(access::AccessChange::Listeners(broker, _)) => {
                 self.changes.registration_changed(*broker) <= version
             }
+            // These name what they depend on, and have no effect if that has changed.
+            Record::Table(
+                TableChange::Created(..) | TableChange::Dropped(..) | TableChange::Feature(..),
+            ) => true,
             Record::Schema(update) => self.schemas.accepts(update),
             Record::Storage(StorageChange::PartitionRestored(partition, _)) => {
                 let source = self.storage.pending_restore(*partition);

@@ -51,6 +51,9 @@ impl ClusterVersion {
     /// Adds a link's records of its source, its newer settings, and the holds of mirrors.
     #[doc(hidden)]
     pub const SOURCE_RECORDS: Self = Self(17);
+    /// Adds Iceberg tables.
+    #[doc(hidden)]
+    pub const TABLES: Self = Self(17);
     /// The highest cluster version that this binary supports. The `next-level` test feature adds
     /// one to simulate a future release.
     pub const NEWEST: Self =

@@ -258,7 +258,11 @@ impl ClusterMetadata {
         }
         check_values(resource, present, &others)?;
         match resource {
-            Resource::Topic(id) => self.check_tiering(&self.topics[&id].name, present, values),
+            Resource::Topic(id) => {
+                let name = &self.topics[&id].name;
+                self.check_tiering(name, present, values)?;
+                self.check_table_configs((id, name), present, values)
+            }
             Resource::Broker(_) | Resource::AllBrokers => {
                 self.check_default_policy(present, values)
             }

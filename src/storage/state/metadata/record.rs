@@ -17,6 +17,7 @@ use crate::clients::ClientChange;
 use crate::links::LinkChange;
 use crate::schemas::SchemaUpdate;
 use crate::state_codec::{Reader, StateError, Writer};
+use crate::tables::TableChange;
 use crate::topic_config::Values;
 
 const CLUSTER_BOOTSTRAPPED: u8 = 1;
@@ -58,6 +59,8 @@ const CLIENT: u8 = 23;
 const LINK: u8 = 24;
 /// Requires cluster version 17.
 const DIRECTORY: u8 = 25;
+/// Requires cluster version 17.
+const TABLE: u8 = 26;
 
 // Kafka's resource type codes. `RESOURCE_ALL_BROKERS` is specific to Ottla.
 const RESOURCE_TOPIC: u8 = 2;
@@ -253,6 +256,9 @@ pub enum Record {
     /// A broker's data directory has changed, or was given up.
     #[doc(hidden)]
     Directory(DirectoryChange),
+    /// An Iceberg table has changed.
+    #[doc(hidden)]
+    Table(TableChange),
 }
 
 /// Encodes records as a single log entry, so that they take effect atomically.
@@ -393,6 +399,10 @@ impl Record {
                 out.u8(DIRECTORY);
                 change.write(out);
             }
+            Self::Table(change) => {
+                out.u8(TABLE);
+                change.write(out);
+            }
             Self::Client(change) => {
                 out.u8(CLIENT);
                 change.write(out);
@@ -482,6 +492,7 @@ impl Record {
             BALANCER => Self::Balancer(BalancerChange::read(from)?),
             LINK => Self::Link(LinkChange::read(from)?),
             DIRECTORY => Self::Directory(DirectoryChange::read(from)?),
+            TABLE => Self::Table(TableChange::read(from)?),
             CLIENT => Self::Client(ClientChange::read(from)?),
             STORAGE => Self::Storage(StorageChange::read(from)?),
             BROKER_LOST => Self::BrokerLost {

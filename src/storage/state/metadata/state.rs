@@ -27,6 +27,7 @@ use crate::clients::ClientRegistry;
 use crate::links::LinkRegistry;
 use crate::schemas::SchemaStore;
 use crate::state_codec::{Reader, StateError, Writer};
+use crate::tables::{self, TableRegistry};
 use crate::topic_config::Values;
 use crate::{CommittedEntry, MachineError, Payload, StateMachine};
 
@@ -102,6 +103,7 @@ pub struct ClusterMetadata {
     pub(super) access: Access,
     pub(super) clients: ClientRegistry,
     pub(super) links: LinkRegistry,
+    pub(super) tables: TableRegistry,
     pub(super) queues: QueueRegistry,
     pub(super) schemas: Arc<SchemaStore>,
     pub(super) storage: StorageState,
@@ -279,7 +281,19 @@ impl ClusterMetadata {
     /// invalid in the current state.
     pub(super) fn apply_record(&mut self, record: Record, at: RaftIndex) -> bool {
         let reassigned = record.reassigned_partition();
+        let may_enable_table = match &record {
+            Record::TopicCreated(topic) => Some((topic.id, true)),
+            Record::ConfigSet {
+                resource: Resource::Topic(id),
+                name,
+                ..
+            } if name == tables::ENABLE => Some((*id, false)),
+            _ => None,
+        };
         let fits = self.apply_by_kind(record, at);
+        if let Some((topic, is_new_topic)) = may_enable_table {
+            self.add_table(topic, is_new_topic, at);
+        }
         if let Some(partition) = reassigned {
             self.prune_missing(partition);
         }
@@ -405,6 +419,7 @@ impl ClusterMetadata {
                 true
             }
             Record::Link(change) => self.apply_link(change),
+            Record::Table(change) => self.apply_table(&change, at),
             Record::Directory(change) => self.apply_directory(&change),
             Record::Balancer(change) => self.apply_balancer(change),
             Record::Storage(change) => self.apply_storage(change, at),
@@ -456,6 +471,7 @@ impl ClusterMetadata {
         };
         self.queues.remove_topic(id);
         self.links.remove_topic(id, &topic.name);
+        self.orphan_table(id, &topic.name, &topic.configs);
         self.balancer.manual.remove(&id);
         self.index_partitions(id, 0..topic.partitions.len());
         self.remove_from_storage(&topic, at);
@@ -731,6 +747,9 @@ impl ClusterMetadata {
         if self.keeps_missing_replicas() {
             self.missing = MissingReplicas::read(from)?;
         }
+        if self.level >= ClusterVersion::TABLES {
+            self.tables = TableRegistry::read(from)?;
+        }
         self.queues.set_defaults(&self.default_broker_configs);
         Ok(())
     }
@@ -879,6 +898,7 @@ impl StateMachine for ClusterMetadata {
         if self.keeps_missing_replicas() {
             self.missing.write(&mut tail);
         }
+        self.tables.write(&mut tail);
         Box::new(move || {
             if version >= SCHEMAS_SNAPSHOT_VERSION {
                 schemas.write(&mut out);

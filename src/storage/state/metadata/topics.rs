@@ -154,6 +154,7 @@ impl ClusterMetadata {
         self.check_schema_topic_configs(&configs)?;
         self.check_version_of_configs(Resource::Topic(new.id), &configs)?;
         self.check_tiering(&new.name, &Values::new(), &configs)?;
+        self.check_table_configs((new.id, &new.name), &Values::new(), &configs)?;
         let brokers = if new.assignments.is_empty() {
             self.place(new, defaults, is_alive, taken)?
         } else {

@@ -129,12 +129,19 @@ impl SchemaStore {
     /// Returns whether a version of the subject, even a soft-deleted one, has this id.
     #[must_use]
     pub fn has_id(&self, subject: &str, id: i32) -> bool {
+        self.last_version_with(subject, id).is_some()
+    }
+
+    /// Returns the number of the last such version.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_version_with(&self, subject: &str, id: i32) -> Option<i32> {
         let (context, subject) = (Name::from(context_of(subject)), Name::from(subject));
         let key = |number| (Arc::clone(&context), id, (Arc::clone(&subject), number));
         self.by_id
             .range(key(i32::MIN)..=key(i32::MAX))
-            .next()
-            .is_some()
+            .next_back()
+            .map(|it| it.2.1)
     }
 
     /// Iterates over the contexts and ids of the schemas with this GUID.

@@ -3,7 +3,7 @@
 use super::tiering::DEFAULT_RETENTION_MS;
 use super::{ConfigType, Definition, Validator};
 
-const fn schema_flag(name: &'static str, doc: &'static str) -> Definition {
+const fn flag(name: &'static str, doc: &'static str) -> Definition {
     Definition {
         name,
         broker_name: None,
@@ -27,7 +27,7 @@ const fn subject_strategy(name: &'static str, doc: &'static str) -> Definition {
             "io.confluent.kafka.serializers.subject.RecordNameStrategy",
             "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
         ]),
-        ..schema_flag(name, doc)
+        ..flag(name, doc)
     }
 }
 
@@ -83,7 +83,7 @@ pub static DEFINITIONS: &[Definition] = &[
         doc: "The compression level for compression.type=zstd, used when the broker recompresses \
               a batch that was produced with another codec.",
     },
-    schema_flag(
+    flag(
         "confluent.key.schema.validation",
         "Whether each key must name a schema of its subject. Null keys are accepted.",
     ),
@@ -100,7 +100,7 @@ pub static DEFINITIONS: &[Definition] = &[
         valid: Validator::Any,
         doc: "The registry context in which schema validation looks up subjects.",
     },
-    schema_flag(
+    flag(
         "confluent.value.schema.validation",
         "Whether each value must name a schema of its subject. Tombstones are accepted.",
     ),
@@ -314,7 +314,7 @@ pub static DEFINITIONS: &[Definition] = &[
               `page-cache`, after it reaches the operating system's page cache, so a broker can \
               lose the write in a power failure.",
     },
-    schema_flag(
+    flag(
         "ottla.key.schema.payload.validation",
         "Whether each key must name a schema of its subject and decode under it.",
     ),
@@ -340,13 +340,56 @@ pub static DEFINITIONS: &[Definition] = &[
     },
     Definition {
         default: "true",
-        ..schema_flag(
+        ..flag(
             "ottla.schema.logical.type.validation",
             "Whether payload validation also checks the values of Avro's logical types, such as \
              UUIDs, times of day and the precision of decimals.",
         )
     },
-    schema_flag(
+    Definition {
+        kind: ConfigType::Long,
+        default: "300000",
+        valid: Validator::Between(5_000, 86_400_000),
+        ..flag(
+            "ottla.table.commit.ms",
+            "How often new records are committed to the topic's Iceberg table.",
+        )
+    },
+    flag(
+        "ottla.table.enable",
+        "Whether the topic's committed records are written to an Iceberg table. retention.ms \
+         then waits for the table. Disabling it keeps the table.",
+    ),
+    Definition {
+        default: "true",
+        ..flag(
+            "ottla.table.maintenance.enable",
+            "Whether Ottla merges the table's small files, expires its snapshots and deletes the \
+             files that no snapshot needs.",
+        )
+    },
+    Definition {
+        kind: ConfigType::Long,
+        default: "86400000",
+        valid: Validator::AtLeast(10_000),
+        ..flag(
+            "ottla.table.snapshot.retention.ms",
+            "How long a snapshot of the table stays readable after the next one. It must exceed \
+             the longest query. A table keeps at most 500 snapshots.",
+        )
+    },
+    Definition {
+        kind: ConfigType::String,
+        default: "auto",
+        valid: Validator::OneOf(&["auto", "schema", "binary"]),
+        ..flag(
+            "ottla.table.value.format",
+            "How values become columns of the table. `schema` decodes them by whichever schema \
+             they name, and `binary` keeps their bytes. `auto` decodes them if the topic has a \
+             value subject or validates its values.",
+        )
+    },
+    flag(
         "ottla.value.schema.payload.validation",
         "Whether each value must name a schema of its subject and decode under it.",
     ),
@@ -360,7 +403,7 @@ pub static DEFINITIONS: &[Definition] = &[
         doc: "Whether to preallocate the file of a new segment. Accepted but ignored, because \
               disk space is always reserved before a write.",
     },
-    schema_flag(
+    flag(
         "redpanda.key.schema.id.validation",
         "Another name for confluent.key.schema.validation.",
     ),
@@ -368,7 +411,7 @@ pub static DEFINITIONS: &[Definition] = &[
         "redpanda.key.subject.name.strategy",
         "Another name for confluent.key.subject.name.strategy.",
     ),
-    schema_flag(
+    flag(
         "redpanda.value.schema.id.validation",
         "Another name for confluent.value.schema.validation.",
     ),

@@ -300,8 +300,9 @@ const NO_BROKER: BrokerValues<'static> = BrokerValues {
 
 /// Returns every config definition together with a valid, non-default value.
 fn every_config() -> impl Iterator<Item = (&'static Definition, &'static str)> {
-    const SOME: [&str; 13] = [
+    const SOME: [&str; 14] = [
         "3",
+        "binary",
         "5",
         "2000000",
         "0.25",
@@ -392,6 +393,8 @@ fn numeric_configs_accept_zero_and_minus_one_only_where_kafka_does() {
         ("min.cleanable.dirty.ratio", true, false),
         ("min.compaction.lag.ms", true, false),
         ("min.insync.replicas", false, false),
+        ("ottla.table.commit.ms", false, false),
+        ("ottla.table.snapshot.retention.ms", false, false),
         ("remote.copy.lag.bytes", true, true),
         ("remote.copy.lag.ms", true, true),
         ("retention.bytes", true, true),

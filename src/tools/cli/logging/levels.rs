@@ -30,6 +30,7 @@ const CRATES: &[&str] = &[
     "ottla_rpc",
     "ottla_security",
     "ottla_server",
+    "ottla_tables",
 ];
 /// The released names of crates that log, and their present names.
 const RENAMED: [(&str, &str); 3] = [

@@ -1,0 +1,10 @@
+//! The replicated state of Iceberg tables (decision 49). Every build has it, with or without the
+//! feature that writes tables.
+
+mod config;
+mod progress;
+mod registry;
+
+pub use config::{ENABLE, TableConfig, ValueFormat, is_table_config};
+pub use progress::{Mark, TableCommand, TableProgress};
+pub use registry::{Table, TableChange, TableRegistry};
