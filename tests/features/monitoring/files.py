@@ -56,6 +56,14 @@ def create_link(broker: Ottla, source: Ottla, profiles: Path) -> None:
     eventually("the link's metrics", lambda: "ottla_link_partitions{" in text_of(broker), True, PATIENCE_SECONDS)
 
 
+def create_table(broker: Ottla) -> None:
+    """The same for tables."""
+    create = ["topic", "create", "lake", "--config", "ottla.table.enable=true", "--brokers", broker.bootstrap]
+    done = subprocess.run([ottla_binary(), *create], capture_output=True, text=True, check=False)
+    expect(f"topic create: {done.stderr}", done.returncode, 0)
+    eventually("the table's metrics", lambda: "ottla_table_rows{" in text_of(broker), True, PATIENCE_SECONDS)
+
+
 def promtool_passes_config_rules_and_their_tests(_home: Path) -> None:
     promtool("check", "config", "--lint-fatal", "prometheus.yml")
     promtool("test", "rules", "alerts-test.yml")
@@ -71,6 +79,7 @@ def each_metric_that_is_named_exists_and_each_is_documented(home: Path) -> None:
         broker.start()
         source.start()
         create_link(broker, source, home)
+        create_table(broker)
         cause_an_error(broker.bootstrap)
         families = re.findall(r"^# TYPE (\w+) (\w+)$", text_of(broker), re.MULTILINE)
     finally:
