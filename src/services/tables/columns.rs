@@ -53,8 +53,9 @@ pub(crate) struct Column {
 /// What the schemas have called a column.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct Origin {
-    /// The highest version that has had the column, and its name there.
+    /// The highest version that has had the column, with its id and its name for the column.
     version: i32,
+    schema: i32,
     name: String,
     /// Earlier names, each with the version from which it means something else.
     former: BTreeMap<String, i32>,

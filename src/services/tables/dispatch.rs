@@ -56,6 +56,7 @@ async fn respond(environment: &Arc<Environment>, json: &[u8]) -> Result<Value> {
         Request::Check { positions, purpose } => {
             json!(leaders::check(environment, &view, &runtime, positions, purpose).await)
         }
+        Request::Finish => json!(drop(runtime.turn.lock().await)),
         Request::Describe => json!(Box::pin(status::describe(environment, &view, &runtime)).await),
         Request::Expire {
             before_ms,

@@ -105,15 +105,21 @@ impl<'a> Leader<'a> {
 
     pub(crate) fn verdict(&self, position: Option<&Position>) -> Verdict {
         let offset = position.map_or_else(|| self.recorded().start, |it| it.offset);
-        let is_compacted_since = |it: &TableProgress| {
-            !self.view.is_compacted && self.replica.cleaning().upto.0 > offset.max(it.compacted)
+        // A partition that is newer than the table began without any compaction.
+        let unrecorded = if self.view.is_earlier(self.partition()) {
+            i64::MAX
+        } else {
+            0
         };
+        let compacted = self.progress().map_or(unrecorded, |it| it.compacted);
+        let has_gaps =
+            !self.view.is_compacted && self.replica.cleaning().upto.0 > offset.max(compacted);
         let stop = match (position, self.progress()) {
             (_, Some(progress)) if progress.committed > offset => Stop::Behind,
             (Some(position), it) if !it.as_ref().is_some_and(|it| it.has(position.evidence())) => {
                 Stop::Diverged
             }
-            (_, Some(progress)) if is_compacted_since(&progress) => Stop::Compacted,
+            _ if has_gaps => Stop::Compacted,
             _ => return self.lag_from(offset),
         };
         // A deposed leader lacks its successor's marks.

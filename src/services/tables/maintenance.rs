@@ -5,6 +5,9 @@ pub(crate) mod rows;
 pub(crate) mod snapshots;
 mod sweep;
 
+use std::sync::Arc;
+
+use futures::future::try_join_all;
 use ottla_admin_client::tables::TableState;
 use ottla_state::metadata::Record;
 use ottla_state::tables::TableChange;
@@ -15,8 +18,9 @@ use crate::envelope;
 use crate::environment::{Environment, View};
 use crate::error::{Error, Result};
 use crate::iceberg::metadata::Update;
+use crate::messages::Request;
 use crate::progress::{Identity, Progress};
-use crate::standing;
+use crate::{peers, standing};
 
 /// Returns the change that gives a table to `identity`, without rows. Its earlier snapshots expire
 /// as usual, and its rounds go on, so that a paused committer's work stays obsolete.
@@ -37,7 +41,21 @@ pub(crate) fn emptying(identity: Identity, earlier: Progress) -> Result<Change> 
 }
 
 /// Deletes a table that the operator has dropped. Another owner's table is only forgotten.
-pub(crate) async fn drop_table(environment: &Environment, view: &View) -> Result<()> {
+pub(crate) async fn drop_table(environment: &Arc<Environment>, view: &View) -> Result<()> {
+    // The last committer may still upload a merged file.
+    let context = &environment.context;
+    let brokers = context.controller.read(|metadata| {
+        let all = metadata.brokers().map(|it| it.0);
+        Vec::from_iter(all.filter(|it| *it != context.broker && metadata.tables().has_feature(*it)))
+    });
+    let alive = brokers
+        .into_iter()
+        .filter(|it| context.node.is_reported_alive(*it));
+    try_join_all(Vec::from_iter(
+        alive.map(|it| peers::call::<()>(environment, it, view, Request::Finish)),
+    ))
+    .await?;
+
     let (name, identity) = (&view.name, environment.identity(view));
     let loaded = environment.load(name).await?;
     // The table may be newer than this broker's metadata.

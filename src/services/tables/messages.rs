@@ -23,6 +23,8 @@ pub(crate) enum Request {
         positions: Positions,
         purpose: Check,
     },
+    /// Returns once the broker runs no round.
+    Finish,
     /// Returns the committer's `TableStatus`.
     Describe,
     /// Returns the committer's `Expired`.

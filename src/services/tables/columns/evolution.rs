@@ -29,8 +29,8 @@ const NAME_BYTES_MAX: usize = 255;
 pub(crate) enum Source {
     /// The columns that every table has.
     Envelope,
-    /// The values of a schema with this version. Only their order matters.
-    Schema(i32),
+    /// The values of a schema with this id. Only the order of versions matters.
+    Schema { id: i32, version: i32 },
 }
 
 pub(crate) struct Evolved {
@@ -53,9 +53,9 @@ impl Columns {
             _ => &wrapped,
         };
         let is_reserved = |it: &&Member| it.name.to_lowercase().starts_with(ENVELOPE_PREFIX);
-        let version = match (source, members.iter().find(is_reserved)) {
-            (Source::Envelope, _) => 0,
-            (Source::Schema(version), None) => version,
+        let (schema, version) = match (source, members.iter().find(is_reserved)) {
+            (Source::Envelope, _) => (0, 0),
+            (Source::Schema { id, version }, None) => (id, version),
             (_, Some(Member { name, .. })) => {
                 return Err(format!(
                     "the field {name:?} starts with {ENVELOPE_PREFIX}, which is reserved"
@@ -65,6 +65,7 @@ impl Columns {
         let ids = vec![None; shapes.len()];
         let mut evolver = Evolver {
             shapes,
+            schema,
             version,
             last_id,
             origins,
@@ -165,6 +166,7 @@ fn widened(column: Leaf, value: Leaf) -> Option<Leaf> {
 
 struct Evolver<'a> {
     shapes: &'a [Shape],
+    schema: i32,
     version: i32,
     last_id: i32,
     origins: BTreeMap<i32, Origin>,
@@ -225,16 +227,30 @@ impl Evolver<'_> {
     /// Returns the position of each member's column. Stronger evidence takes a column first.
     fn find(&self, columns: &[Column], members: &[&Member]) -> Vec<Option<usize>> {
         let names = BTreeSet::from_iter(members.iter().map(|it| &it.name));
-        let [mut by_identity, mut by_name] = [const { BTreeMap::new() }; 2];
+        let (mut by_identity, mut by_name) = (BTreeMap::new(), BTreeMap::new());
+        let names_by_identity = BTreeMap::from_iter(
+            members
+                .iter()
+                .filter_map(|it| Some((it.identity.as_ref()?, &it.name))),
+        );
         let mut by_former = BTreeMap::new();
         for (position, column) in columns.iter().enumerate() {
-            by_name.entry(&column.name).or_insert(position);
+            by_name.insert(&column.name, position);
             let Some(origin) = self.origins.get(&column.id) else {
                 continue;
             };
             // Another engine may have renamed the column.
-            by_name.insert(&origin.name, position);
-            by_identity.extend(origin.identities.iter().map(|it| (it, position)));
+            by_name.entry(&origin.name).or_insert(position);
+            // A number proves no rename if other fields share the column, or if the versions have
+            // started again, as after the deletion of the subject.
+            let is_related = self.version > origin.version || self.schema <= origin.schema;
+            for identity in &origin.identities {
+                if names_by_identity.get(identity) == Some(&&origin.name) {
+                    by_identity.insert(identity, position);
+                } else if is_related && origin.identities.len() == 1 {
+                    by_identity.entry(identity).or_insert(position);
+                }
+            }
             for (name, until) in origin
                 .former
                 .iter()
@@ -295,6 +311,7 @@ impl Evolver<'_> {
     /// Only a later version renames a column, so that old records do not rename it back.
     fn bind(&mut self, column: &mut Column, member: &Member, taken: &BTreeSet<String>) {
         let origin = self.origins.entry(column.id).or_insert_with(|| Origin {
+            schema: self.schema,
             version: self.version,
             name: member.name.clone(),
             ..Origin::default()
@@ -304,7 +321,9 @@ impl Evolver<'_> {
             origin.former.insert(former, self.version);
             column.name.clone_from(&member.name);
         }
-        origin.version = origin.version.max(self.version);
+        if self.version > origin.version {
+            (origin.schema, origin.version) = (self.schema, self.version);
+        }
         origin.identities.extend(member.identity.clone());
         for alias in member.aliases.iter().filter(|it| !taken.contains(*it)) {
             origin.former.entry(alias.clone()).or_insert(self.version);
@@ -312,20 +331,17 @@ impl Evolver<'_> {
     }
 
     /// If two numbered fields have had one name, the later version's keeps it.
-    fn make_distinct(&mut self, columns: &mut [Column]) -> Result<(), String> {
+    fn make_distinct(&self, columns: &mut [Column]) -> Result<(), String> {
         let mut order = Vec::from_iter(columns);
         order.sort_by_key(|it| Reverse(self.origins.get(&it.id).map(|it| it.version)));
         let mut names = BTreeMap::new();
         for column in order {
-            let origin = self
+            let is_numbered = self
                 .origins
-                .get_mut(&column.id)
-                .filter(|it| !it.identities.is_empty());
-            if let Some(origin) =
-                origin.filter(|_| names.get(&column.name.to_lowercase()) == Some(&column.name))
-            {
+                .get(&column.id)
+                .is_some_and(|it| !it.identities.is_empty());
+            if is_numbered && names.get(&column.name.to_lowercase()) == Some(&column.name) {
                 column.name = format!("{}_{}", column.name, column.id);
-                origin.name.clone_from(&column.name);
             }
             if let Some(name) = names.insert(column.name.to_lowercase(), column.name.clone()) {
                 return Err(format!(

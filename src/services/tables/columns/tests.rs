@@ -16,11 +16,17 @@ fn protobuf(message: &str) -> (&'static str, String) {
     )
 }
 
-/// Adds schemas with their ids, and prints the columns with theirs.
+/// Adds schemas with their ids, whose last two digits are the version, and prints the columns with theirs.
 fn union(schemas: &[(i32, &(&str, String))]) -> Result<String, String> {
     let evolve = |columns: &Columns, (id, (kind, text)): &(i32, &(&str, String))| {
         let schema = Schema::parse(kind, text, &[], Strictness::Strict).unwrap();
-        let evolved = columns.evolve(&schema.layout(&[0]).unwrap(), Source::Schema(*id));
+        let evolved = columns.evolve(
+            &schema.layout(&[0]).unwrap(),
+            Source::Schema {
+                id: *id,
+                version: id % 100,
+            },
+        );
         evolved.map(|it| it.columns)
     };
     let columns = schemas
@@ -150,4 +156,62 @@ fn a_name_means_what_it_meant_in_its_version() {
     }
     let reversed = union(&[(2, &protobuf("M { int32 b = 1; }")), (1, &pair)]);
     assert_eq!(reversed.unwrap(), "1 b int; 2 b_2 long");
+}
+
+#[test]
+fn a_number_renames_no_column_that_may_hold_another_field() {
+    let (order, refund) = (
+        protobuf("Order { int32 id = 1; }"),
+        protobuf("Refund { int32 id = 1; }"),
+    );
+    let renamed = protobuf("Order { int32 order_id = 1; }");
+    assert_eq!(
+        union(&[(1, &order), (2, &refund), (3, &renamed)]).unwrap(),
+        "1 id int; 2 order_id int"
+    );
+    let registered_again = protobuf("Order { int32 cents = 1; int32 id = 2; }");
+    assert_eq!(
+        union(&[(1, &order), (101, &registered_again)]).unwrap(),
+        "1 id int; 2 cents int"
+    );
+}
+
+/// Otherwise a table would commit new columns for ever.
+#[test]
+fn any_history_of_names_settles() {
+    const PAIRS: [(&str, &str); 4] = [("a", "b"), ("b", "a"), ("b", "c"), ("c", "a")];
+    let texts = PAIRS.into_iter().flat_map(|(x, y)| {
+        let message = |name| protobuf(&format!("{name} {{ int32 {x} = 1; int32 {y} = 2; }}"));
+        [
+            message("M"),
+            message("N"),
+            avro(&format!(
+                r#"{{"name":"{x}","aliases":["{y}"],"type":"int"}}"#
+            )),
+        ]
+    });
+    let layouts = Vec::from_iter(texts.map(|(kind, text)| {
+        Schema::parse(kind, &text, &[], Strictness::Strict)
+            .unwrap()
+            .layout(&[0])
+            .unwrap()
+    }));
+    for history in 0..layouts.len().pow(3) {
+        for sources in [
+            [(1, 1), (2, 2), (3, 3)],
+            [(3, 3), (1, 1), (2, 2)],
+            [(1, 2), (2, 1), (3, 1)],
+        ] {
+            let pass = |mut columns: Columns| {
+                for (turn, (id, version)) in (0..).zip(sources) {
+                    let layout = &layouts[history / layouts.len().pow(turn) % layouts.len()];
+                    let evolved = columns.evolve(layout, Source::Schema { id, version });
+                    columns = evolved.map_or(columns, |it| it.columns);
+                }
+                columns
+            };
+            let settled = pass(pass(pass(Columns::default())));
+            assert_eq!(pass(settled.clone()), settled, "{history} with {sources:?}");
+        }
+    }
 }

@@ -256,19 +256,26 @@ impl Encoder {
         Ok(None)
     }
 
-    /// A table starts with the latest schema, so that its types win over those that it has replaced.
+    /// A table starts with the subject's versions in order, so that it sees each rename. If their
+    /// types conflict, the later ones win.
     fn first_columns(&self, met: &Schema, message: &[i32]) -> Option<Columns> {
-        let (id, latest) = Some(())
-            .filter(|()| !self.columns.is_typed())
-            .and_then(|()| self.registry.latest())?;
-        let is_same = latest.schema_type() == met.schema_type()
-            && latest.record_name(message) == met.record_name(message);
-        let layout = latest.layout(message).ok().filter(|_| is_same)?;
-        let columns = self
-            .columns
-            .evolve(&layout, self.registry.source(id))
-            .ok()?
-            .columns;
+        if self.columns.is_typed() {
+            return None;
+        }
+        let mut columns = self.columns.clone();
+        for id in self.registry.history() {
+            let schema = self.registry.find(SchemaRef::Id(id)).ok().map(|it| it.1);
+            let same = schema.filter(|it| {
+                it.schema_type() == met.schema_type()
+                    && it.record_name(message) == met.record_name(message)
+            });
+            if let Some(layout) = same.and_then(|it| it.layout(message).ok()) {
+                let evolve = |it: &Columns| it.evolve(&layout, self.registry.source(id)).ok();
+                columns = evolve(&columns)
+                    .or_else(|| evolve(&self.columns))
+                    .map_or(columns, |it| it.columns);
+            }
+        }
         Some(columns).filter(|it| *it != self.columns)
     }
 }

@@ -14,6 +14,8 @@ use ottla_state::topic_config::{SubjectStrategy, schema_context};
 use crate::columns::{Columns, Source};
 use crate::environment::View;
 
+const HISTORY_MAX: usize = 100;
+
 pub(super) struct Registry {
     broker: Arc<Context>,
     store: Arc<SchemaStore>,
@@ -93,19 +95,21 @@ impl Registry {
 
     /// Returns the schema's version in the subject. Only their ids order other schemas.
     pub(super) fn source(&self, id: i32) -> Source {
-        Source::Schema(
-            self.store
-                .last_version_with(&self.subject, id)
-                .unwrap_or(id),
-        )
-    }
-
-    /// Returns the subject's latest version.
-    pub(super) fn latest(&self) -> Option<(i32, Arc<Schema>)> {
         let version = self
             .store
+            .last_version_with(&self.subject, id)
+            .unwrap_or(id);
+        Source::Schema { id, version }
+    }
+
+    /// Returns the ids of the subject's last versions, oldest first.
+    pub(super) fn history(&self) -> Vec<i32> {
+        let live = self
+            .store
             .versions(&self.subject)
-            .rfind(|it| !it.is_deleted)?;
-        self.find(SchemaRef::Id(version.id)).ok()
+            .filter(|it| !it.is_deleted);
+        let mut ids = Vec::from_iter(live.rev().take(HISTORY_MAX).map(|it| it.id));
+        ids.reverse();
+        ids
     }
 }

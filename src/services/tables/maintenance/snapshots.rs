@@ -16,6 +16,7 @@ const SNAPSHOTS_MAX: usize = 500;
 const SNAPSHOTS_KEPT: usize = 400;
 /// How soon maintenance continues after another commit has come between.
 const CONFLICT_PAUSE: Duration = Duration::from_secs(1);
+const SWEEP_PAUSE: Duration = Duration::from_secs(60);
 
 /// Returns the snapshots to expire now, or else how long until some are. A snapshot ages from when
 /// the next one replaced it, because a query may have begun until then.
@@ -63,7 +64,9 @@ pub(crate) async fn maintain(
         let updates = match due(&loaded.metadata, view.config.snapshot_retention_ms, now) {
             Ok(snapshot_ids) => vec![Update::RemoveSnapshots { snapshot_ids }, sweep_due()],
             Err(_) if loaded.metadata.properties.contains_key(SWEEP_DUE) => {
-                sweep::run(environment, &view.name, &loaded.metadata).await?;
+                if !sweep::run(environment, &view.name, &loaded.metadata).await? {
+                    return Ok(Some(SWEEP_PAUSE));
+                }
                 vec![Update::RemoveProperties {
                     removals: vec![SWEEP_DUE.to_owned()],
                 }]

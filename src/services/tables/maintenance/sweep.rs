@@ -34,13 +34,17 @@ async fn add_files(
     Ok(())
 }
 
-pub(super) async fn run(environment: &Environment, table: &str, metadata: &Metadata) -> Result<()> {
+/// Returns false if an earlier snapshot is unreadable. That is no failure, so that a rebuild ends one.
+pub(super) async fn run(
+    environment: &Environment,
+    table: &str,
+    metadata: &Metadata,
+) -> Result<bool> {
     let (warehouse, round) = (&environment.warehouse, Progress::read(metadata)?.round);
     let mut live = BTreeSet::new();
     for snapshot in &metadata.snapshots {
         match add_files(environment, snapshot, &mut live).await {
-            // The sweep that follows its expiry catches up, so that a rebuild ends the failure.
-            Err(_) if metadata.current() != Some(snapshot) => return Ok(()),
+            Err(_) if metadata.current() != Some(snapshot) => return Ok(false),
             outcome => outcome?,
         }
     }
@@ -66,5 +70,5 @@ pub(super) async fn run(environment: &Environment, table: &str, metadata: &Metad
             after = page.pop();
         }
     }
-    Ok(())
+    Ok(true)
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla_admin_client::consent::Consent;
 use ottla_admin_client::tables::{self, Expired, TableAction, TableState, TableStatus};
 use ottla_cli_common::connect::{Failure, Format};
+use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_text};
 use ottla_cli_common::position::Position;
 use ottla_cli_common::times::format_time;
@@ -158,6 +159,12 @@ pub(super) async fn expire(before_ms: i64, args: &Args) -> Result<(), Failure> {
     let Some(mut client) = args.review(&request, effect).await? else {
         return Ok(());
     };
+    let lag = tables::describe(&mut client, table).await?.lag_offsets;
+    if lag > 0 {
+        notice!(
+            "ottla: warning: the table lacks {lag} offsets, which may bring older rows. Run this again once it has them."
+        );
+    }
     let mut removed = 0;
     while let Expired {
         rows,
