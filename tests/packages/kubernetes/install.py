@@ -87,7 +87,8 @@ def main() -> None:
     await_rotation(first, second)
     run(*in_pod("topic", "describe", "added"))
     run("helm", "rollback", "ottla")
-    for value in ("nameOverride=other", "clusterDomain=other.test", "storage.size=30Gi"):
+    shorter_retention = "config.topics.retention_ms=60000"
+    for value in ("nameOverride=other", "clusterDomain=other.test", "storage.size=30Gi", shorter_retention):
         expect(f"the exit code with {value}", attempt(*upgrade(value)).returncode, 1)
     expect("the password after a rollback", fetch_credentials("third.password").password, second.password)
 

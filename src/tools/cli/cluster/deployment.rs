@@ -215,17 +215,24 @@ async fn check_retention(
         ..Default::default()
     };
     let results = client.call_any(&request).await?.results;
-    for it in results.iter().flat_map(|it| &it.configs) {
+    let configs = || results.iter().flat_map(|it| &it.configs);
+    let number = |name: &str| -> Option<i64> {
+        configs()
+            .find(|it| *it.name == *name)?
+            .value
+            .as_deref()?
+            .parse()
+            .ok()
+    };
+    for it in configs() {
         let (key, new) = match &*it.name {
             "log.retention.ms" => ("retention_ms", config.topics.retention_ms),
             "log.retention.bytes" => ("retention_bytes", config.topics.retention_bytes),
             _ => continue,
         };
-        let running = it
-            .value
-            .as_deref()
-            .and_then(|it| it.parse().ok())
-            .unwrap_or(-1_i64);
+        // As in Kafka, the default is reported only in hours.
+        let in_hours = || Some(number("log.retention.hours")? * 3_600_000);
+        let running = number(&it.name).or_else(in_hours).unwrap_or(-1);
         let is_lower = new.is_some_and(|new| new >= 0 && (running < 0 || new < running));
         if is_lower && it.config_source >= STATIC_SOURCE {
             return Err(Failure::Rejected(format!(
