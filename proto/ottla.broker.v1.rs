@@ -377,6 +377,9 @@ pub struct ForwardRequest {
     /// Whether it is for the Iceberg tables instead. From cluster version 17 on.
     #[prost(bool, tag = "2")]
     pub is_for_tables: bool,
+    /// Whether it asks for the usage of tenants instead. From cluster version 17 on.
+    #[prost(bool, tag = "3")]
+    pub is_for_tenants: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForwardReply {

@@ -2,7 +2,7 @@
 //! decoded safely.
 
 pub mod debug;
-mod every;
+pub mod every;
 pub mod generator;
 
 use bytes::Bytes;

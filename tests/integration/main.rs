@@ -30,4 +30,6 @@ mod security;
 mod storage_commands;
 mod storage_released;
 mod support;
+mod tenants;
 mod typing;
+mod views;

@@ -9,6 +9,7 @@ mod cycles;
 mod exports;
 mod logged;
 mod manifest;
+mod names;
 mod optional;
 mod stages;
 mod used;
@@ -93,6 +94,10 @@ const SPAWN_PLACES: &[(&str, &str)] = &[
     (
         "gateway/queues/receive.rs",
         "one receive, which ends with its wait or soon after its client has disconnected",
+    ),
+    (
+        "server/tenant_usage.rs",
+        "one count of a tenant's storage, which ends with its timeout",
     ),
     (
         "raft/cluster_kit.rs",

@@ -1,92 +1,104 @@
-//! The filter on the fields of JSON records, such as `customer.country=DE and total>100`.
+//! Applies a filter to the records that a person reads, and notices conditions that never apply.
 
-mod condition;
-mod decimal;
-mod parser;
+use std::cell::RefCell;
 
-use std::cell::Cell;
-
-use condition::{Condition, Source};
+use ottla_base::printable::shown;
 use ottla_protocol::record::Record;
+use ottla_schema::filter::{Condition, Data, Filter, Source, Verdict};
 
-use crate::json_tokens::{Kind, Token, is_json};
+/// The most characters of a value that a warning quotes.
+const SAMPLE_CHARS_MAX: usize = 40;
 
-/// Conditions joined by `and`, in alternatives joined by `or`.
+/// What the records so far have shown about a condition.
+#[derive(Clone, Debug, Default, PartialEq)]
+enum Evidence {
+    #[default]
+    NoField,
+    /// No value was comparable. This is one of them.
+    OtherType(String),
+    Compared,
+}
+
 #[derive(Debug)]
 pub(crate) struct FieldFilter {
-    /// Each condition has a flag that is set once a record has had its field.
-    alternatives: Vec<Vec<(Condition, Cell<bool>)>>,
+    filter: Filter,
+    /// One entry for each condition, in their order.
+    evidence: RefCell<Vec<Evidence>>,
 }
 
 impl FieldFilter {
-    /// Parses a filter. The error says what is wrong and how to fix it.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let flagged = |all: Vec<Condition>| all.into_iter().map(|it| (it, Cell::new(false)));
-        let alternatives = parser::parse(text)?.into_iter();
-        Ok(Self {
-            alternatives: alternatives.map(|all| flagged(all).collect()).collect(),
-        })
+        let filter = Filter::parse(text)?;
+        let evidence = vec![Evidence::NoField; filter.sources().count()].into();
+        Ok(Self { filter, evidence })
     }
 
-    /// Tests a record. `key_json` and `value_json` are its decoded key and value, if it has
-    /// schemas.
-    pub(crate) fn matches(
-        &self,
-        record: &Record,
-        key_json: Option<&str>,
-        value_json: Option<&str>,
-    ) -> bool {
-        let key = key_json.map(str::as_bytes).or(record.key.as_deref());
-        let value = value_json.map(str::as_bytes).or(record.value.as_deref());
-        let holds = |(condition, is_seen): &(Condition, Cell<bool>)| {
-            let outcome = match &condition.source {
-                Source::Value => evaluate(condition, value),
-                Source::Key => evaluate(condition, key),
-                Source::Header(name) => record
-                    .headers
-                    .iter()
+    /// Tests a record. `decoded` has the key and the value, if a schema has decoded them.
+    pub(crate) fn matches(&self, record: &Record, [key, value]: [Option<Data<'_>>; 2]) -> bool {
+        let mut evidence = self.evidence.borrow_mut();
+        let mut evidence = evidence.iter_mut();
+        let mut holds = |condition: &Condition| {
+            let verdict = match &condition.source {
+                Source::Value => {
+                    condition.evaluate(value.unwrap_or(Data::Raw(record.value.as_deref())))
+                }
+                Source::Key => condition.evaluate(key.unwrap_or(Data::Raw(record.key.as_deref()))),
+                Source::Header(name) => (record.headers.iter())
                     .filter(|header| header.key == name.as_bytes())
-                    .filter_map(|header| evaluate(condition, header.value.as_deref()))
-                    .max(),
+                    .map(|header| condition.evaluate(Data::Raw(header.value.as_deref())))
+                    .fold(Verdict::Missing, Verdict::max),
             };
-            is_seen.set(is_seen.get() || outcome.is_some());
-            outcome == Some(true)
+            let known = evidence.next().expect("each condition has an entry");
+            match (verdict, &*known) {
+                (Verdict::True | Verdict::False, _) => *known = Evidence::Compared,
+                (Verdict::NotComparable(sample), Evidence::NoField) => {
+                    *known = Evidence::OtherType(describe(sample))
+                }
+                _ => {}
+            }
+            // Unlike a view, a search shows what differs in its type.
+            verdict == Verdict::True
+                || (matches!(verdict, Verdict::NotComparable(_)) && condition.is_negated())
         };
-
         // Every condition is tested, so that each of them learns whether its field exists.
         let all_hold = |all: &&Vec<_>| all.iter().filter(|it| holds(it)).count() == all.len();
-        self.alternatives.iter().filter(all_hold).count() > 0
+        self.filter.alternatives().iter().filter(all_hold).count() > 0
     }
 
-    /// Returns the fields that none of the tested records had. They are probably misspelled.
+    fn conditions(&self) -> impl Iterator<Item = (&Condition, Evidence)> {
+        let conditions = self.filter.alternatives().iter().flatten();
+        conditions.zip(self.evidence.borrow().clone())
+    }
+
     pub(crate) fn unseen_fields(&self) -> Vec<&str> {
-        let conditions = self.alternatives.iter().flatten();
-        conditions
-            .filter(|(_, is_seen)| !is_seen.get())
-            .map(|(condition, _)| condition.field.as_str())
-            .collect()
+        let unseen = self.conditions().filter(|it| it.1 == Evidence::NoField);
+        unseen.map(|it| it.0.field.as_str()).collect()
+    }
+
+    pub(crate) fn type_mismatches(&self) -> Vec<String> {
+        let explain = |(condition, evidence): (&Condition, _)| match evidence {
+            Evidence::OtherType(sample) => {
+                let (field, operand) = (shown(&condition.field), condition.operand());
+                Some(format!(
+                    "no value of the field {field} could be compared with {operand:?}: it holds {sample}"
+                ))
+            }
+            Evidence::NoField | Evidence::Compared => None,
+        };
+        self.conditions().filter_map(explain).collect()
     }
 }
 
-/// Tests a key, value or header. Returns `None` if it lacks the condition's field.
-fn evaluate(condition: &Condition, data: Option<&[u8]>) -> Option<bool> {
-    let Some(data) = data else {
-        let (kind, text) = (Kind::Literal, "null");
-        return condition
-            .path
-            .is_empty()
-            .then(|| condition.accepts(Token { kind, text }));
+fn describe(sample: &str) -> String {
+    let start = String::from_iter(sample.chars().take(SAMPLE_CHARS_MAX));
+    let kind = match sample {
+        "{" => return "objects".to_owned(),
+        "null" => return "null".to_owned(),
+        "true" | "false" => "booleans",
+        _ if sample.parse::<f64>().is_ok() => "numbers",
+        _ => "text",
     };
-    let text = std::str::from_utf8(data).ok()?;
-    // Without a path, the data is compared as text, but a JSON string without its quotes.
-    if (!condition.path.is_empty() || text.starts_with('"')) && is_json(text) {
-        condition.evaluate_json(text)
-    } else {
-        condition
-            .path
-            .is_empty()
-            .then(|| condition.accepts_text(text))
-    }
+    format!("{kind}, such as {}", shown(&start))
 }
 
 #[cfg(test)]
@@ -120,7 +132,7 @@ mod tests {
 
     fn matches(filter: &str, value: &str) -> bool {
         let filter = FieldFilter::parse(filter).unwrap();
-        filter.matches(&record(Some(value.as_bytes())), None, None)
+        filter.matches(&record(Some(value.as_bytes())), [None; 2])
     }
 
     #[test]
@@ -150,8 +162,25 @@ mod tests {
     fn decoded_json_takes_the_place_of_the_stored_bytes() {
         let filter = FieldFilter::parse("a=1 and @key=k").unwrap();
         let record = record(Some(b"\0\0\0\0\x01\x02"));
-        assert!(filter.matches(&record, Some("\"k\""), Some(r#"{"a":1}"#)));
-        assert!(!filter.matches(&record, None, None));
+        assert!(filter.matches(
+            &record,
+            ["\"k\"", r#"{"a":1}"#].map(|it| Some(Data::Decoded(it, None)))
+        ));
+        assert!(!filter.matches(&record, [None; 2]));
+    }
+
+    #[test]
+    fn times_with_an_offset_are_compared_as_instants() {
+        for filter in [
+            "at>2026-01-31T10:00:00Z",
+            "at=2026-01-31T11:00:00.5+01:00",
+            "at>=2026-01-31",
+        ] {
+            assert!(
+                matches(filter, r#"{"at":"2026-01-31T10:00:00.500Z"}"#),
+                "{filter}"
+            );
+        }
     }
 
     #[test]
@@ -162,13 +191,13 @@ mod tests {
         }
         assert!(matches("@value=plain text", "plain text"));
         let tombstones = FieldFilter::parse("@value=null").unwrap();
-        assert!(tombstones.matches(&record(None), None, None));
+        assert!(tombstones.matches(&record(None), [None; 2]));
     }
 
     #[test]
     fn fields_that_no_record_had_are_reported() {
         let filter = FieldFilter::parse("total>999 and custmer.country=DE and paid=true").unwrap();
-        assert!(!filter.matches(&record(Some(ORDER.as_bytes())), None, None));
+        assert!(!filter.matches(&record(Some(ORDER.as_bytes())), [None; 2]));
         assert_eq!(filter.unseen_fields(), ["custmer.country"]);
     }
 

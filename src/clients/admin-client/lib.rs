@@ -21,7 +21,7 @@ pub mod hanging;
 pub mod health;
 pub mod http_registry;
 pub mod impact;
-pub mod json_tokens;
+pub use ottla_schema::json::tokens as json_tokens;
 mod leader_queries;
 pub mod links;
 pub mod offset_fetch;
@@ -43,6 +43,8 @@ pub mod stop_check;
 pub mod storage_operation;
 pub mod storage_status;
 pub mod tables;
+#[doc(hidden)]
+pub mod tenants;
 pub mod topic_backup;
 pub mod topics;
 pub mod transactions;

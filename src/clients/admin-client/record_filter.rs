@@ -2,6 +2,8 @@
 
 use ottla_cli_common::connect::Failure;
 use ottla_protocol::record::Record;
+use ottla_schema::Schema;
+use ottla_schema::filter::Data;
 use regex::bytes::{Regex, RegexBuilder};
 
 use crate::field_filter::FieldFilter;
@@ -68,6 +70,20 @@ impl RecordFilter {
         key_json: Option<&str>,
         value_json: Option<&str>,
     ) -> bool {
+        self.matches_with_schemas(record, [key_json, value_json], [None; 2])
+    }
+
+    /// Like [`Self::matches`]. With the schemas of the key and the value, dates and times can be compared.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn matches_with_schemas(
+        &self,
+        record: &Record,
+        [key_json, value_json]: [Option<&str>; 2],
+        schemas: [Option<&Schema>; 2],
+    ) -> bool {
+        let decoded = [(key_json, schemas[0]), (value_json, schemas[1])];
+        let decoded = decoded.map(|(json, schema)| Some(Data::Decoded(json?, schema)));
         let has_key = |key: &[u8]| {
             // A decoded string matches with or without its quotes.
             let unquoted = |json| serde_json::from_str::<String>(json).ok();
@@ -90,7 +106,7 @@ impl RecordFilter {
             .map(|bytes| &bytes[..])
             .chain(key_json.into_iter().chain(value_json).map(str::as_bytes));
         // Fields are tested first, so that `unseen_fields` covers every tested record.
-        let has_fields = |fields: &FieldFilter| fields.matches(record, key_json, value_json);
+        let has_fields = |fields: &FieldFilter| fields.matches(record, decoded);
         self.fields.as_ref().is_none_or(has_fields)
             && self.key.as_deref().is_none_or(has_key)
             && self
@@ -103,5 +119,15 @@ impl RecordFilter {
     pub fn unseen_fields(&self) -> Vec<&str> {
         let fields = self.fields.as_ref();
         fields.map(FieldFilter::unseen_fields).unwrap_or_default()
+    }
+
+    /// Returns a warning for each condition whose field never had the type of its operand.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn type_mismatches(&self) -> Vec<String> {
+        self.fields
+            .iter()
+            .flat_map(FieldFilter::type_mismatches)
+            .collect()
     }
 }

@@ -146,6 +146,24 @@ impl Drop for SchemaCache {
 }
 
 impl SchemaCache {
+    /// Returns the schema with which [`Self::decode`] has just decoded a part of a record.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn schema_of(&self, topic: &str, record: &Record, part: Part) -> Option<Arc<Schema>> {
+        let (schema, subject) = (
+            part.framed(record)?.schema,
+            &format!("{topic}-{}", part.name()),
+        );
+        self.budget
+            .cache()
+            .get(&self.key(Lookup {
+                schema,
+                subject,
+                is_for_topic: true,
+            }))?
+            .ok()
+    }
+
     /// Creates a cache within a broker's budget.
     #[must_use]
     pub fn new(budget: &MemoryBudget) -> Self {

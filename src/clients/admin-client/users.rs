@@ -24,14 +24,7 @@ pub async fn set_password(
 ) -> Result<(), ClientError> {
     // A request may contain each user only once, so send one request per mechanism.
     for (done, hash) in ScramHash::ALL.iter().enumerate() {
-        let (salt, rounds) = (scram::nonce().into_bytes(), *Credential::ITERATIONS.start());
-        let upsertion = ScramCredentialUpsertion {
-            name: name.into(),
-            mechanism: hash.code(),
-            iterations: rounds.cast_signed(),
-            salted_password: scram::salted_password(*hash, password, &salt, rounds).into(),
-            salt: salt.into(),
-        };
+        let upsertion = upsertion(name, password, *hash);
         let request = AlterUserScramCredentialsRequest {
             upsertions: vec![upsertion],
             deletions: Vec::new(),
@@ -131,4 +124,18 @@ pub async fn describe(
         )?;
     }
     Ok(response.results)
+}
+
+/// Returns a password as the brokers store it for one mechanism.
+#[doc(hidden)]
+#[must_use]
+pub fn upsertion(name: &str, password: &str, hash: ScramHash) -> ScramCredentialUpsertion {
+    let (salt, rounds) = (scram::nonce().into_bytes(), *Credential::ITERATIONS.start());
+    ScramCredentialUpsertion {
+        name: name.into(),
+        mechanism: hash.code(),
+        iterations: rounds.cast_signed(),
+        salted_password: scram::salted_password(hash, password, &salt, rounds).into(),
+        salt: salt.into(),
+    }
 }

@@ -147,7 +147,7 @@ pub fn name(text: &str) -> Result<String, String> {
 /// Parses a topic name.
 pub fn topic(text: &str) -> Result<String, String> {
     let name = lenient::unquoted(text);
-    match names::check_name(name) {
+    match names::check_stored_name(name) {
         Err(refusal) if refusal.kind == ErrorKind::InvalidTopic => Err(refusal.message),
         _ => Ok(name.to_owned()),
     }

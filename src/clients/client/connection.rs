@@ -308,6 +308,10 @@ impl Connection {
                     .error_message
                     .as_deref()
                     .unwrap_or(said.error_code.meaning());
+                // The credentials were right, and the broker has named a tenant's limit.
+                if why.contains("`ottla tenant alter") {
+                    return Err(denied(why.to_owned()));
+                }
                 let check = if has_token {
                     "the token"
                 } else {
@@ -396,7 +400,7 @@ impl Connection {
     async fn negotiate_versions(&mut self, patience: Duration) -> Result<Versions, ClientError> {
         let request = ApiVersionsRequest {
             client_software_name: CLIENT_ID.into(),
-            client_software_version: env!("CARGO_PKG_VERSION").into(),
+            client_software_version: crate::all_tenants::software_version().into(),
             ..Default::default()
         };
         self.send_at(API_VERSIONS, &request, true).await?;

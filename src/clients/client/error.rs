@@ -170,6 +170,11 @@ fn describe_versions(range: &Option<(i16, i16)>) -> String {
 fn with_reason(code: &ErrorCode, message: Option<&str>) -> String {
     match message {
         Some(message) if !message.is_empty() => format!(": {message}"),
+        // Most responses about groups and transactions have no field for the reason.
+        _ if *code == ErrorCode::POLICY_VIOLATION => format!(
+            ": {} A tenant may have reached its limit of partitions, groups or transactional ids; see `ottla tenant describe`.",
+            code.meaning()
+        ),
         _ => format!(": {}", code.meaning()),
     }
 }

@@ -8,6 +8,8 @@
 
 pub mod aborted;
 mod acknowledgements;
+#[doc(hidden)]
+pub mod all_tenants;
 mod batches;
 mod cluster;
 mod configs;

@@ -244,6 +244,8 @@ pub enum Flaw {
     OwnClockExpires,
     /// `min.insync.replicas` is capped at the target replicas of a reassignment alone.
     TargetReplicasRequired,
+    /// The id of another tenant's topic is resolved to its name.
+    ForeignTopicIdResolved,
 }
 
 /// The bug that is planted in a broker, if any.

@@ -7,6 +7,7 @@ pub mod clock;
 pub mod flaws;
 pub mod ids;
 pub mod list;
+pub mod namespace;
 pub mod platform;
 pub mod printable;
 pub mod scope;

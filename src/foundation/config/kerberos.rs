@@ -96,7 +96,7 @@ impl KerberosRules {
     }
 
     /// Returns the user name of the principal `components@realm`, or `None` if no rule gives it a
-    /// name without `/` and `@`. `DEFAULT` matches the principals of `local_realm`.
+    /// name without `/` and `@`, apart from a tenant that the rule spells out. `DEFAULT` matches the principals of `local_realm`.
     #[must_use]
     pub fn name_of(&self, components: &[String], realm: &str, local_realm: &str) -> Option<String> {
         let is_simple = |name: &str| !name.is_empty() && !name.contains(['/', '@']);
@@ -113,7 +113,10 @@ impl KerberosRules {
                 Some(rule) => rule.apply(components, realm)?,
             };
             if name.is_some() {
-                return name.filter(|name| is_simple(name));
+                return name.filter(|name| match (name.split_once('@'), rule) {
+                    (Some((user, tenant)), Some(rule)) => is_simple(user) && rule.selects(tenant),
+                    _ => is_simple(name),
+                });
             }
         }
         None
@@ -146,6 +149,12 @@ impl Rule {
                 rule.components
             )),
         }
+    }
+
+    /// Returns whether the rule's own text ends in `@tenant`. A realm must not select a tenant by accident.
+    fn selects(&self, tenant: &str) -> bool {
+        let last = self.substitution.as_ref().map_or(&self.format, |it| &it.1);
+        ottla_base::namespace::is_tenant_name(tenant) && last.ends_with(&format!("@{tenant}"))
     }
 
     /// Replaces `$0` with the realm, and `$1` and `$2` with the components.
@@ -216,6 +225,14 @@ mod tests {
             assert_eq!(name("DEFAULT", principal), None, "{principal}");
         }
         assert_eq!(name("RULE:[1:$1@$0],DEFAULT", "ann@LOCAL"), None);
+    }
+
+    #[test]
+    fn only_a_rule_that_names_a_tenant_selects_it() {
+        for rules in [r"RULE:[1:$1@$0](.*@ACME)s/@.*/@acme/", "RULE:[1:$1@acme]"] {
+            assert_eq!(name(rules, "ann@ACME").unwrap(), "ann@acme");
+        }
+        assert_eq!(name("RULE:[1:$1@$0]/L", "ann@ACME"), None);
     }
 
     #[test]

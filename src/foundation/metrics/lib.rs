@@ -25,6 +25,7 @@ mod schema_memory;
 mod security;
 mod storage;
 mod tables;
+mod tenants;
 mod topics;
 mod traffic;
 mod transactions;
@@ -58,6 +59,7 @@ pub use schema_memory::SchemaMemoryMetrics;
 pub use security::SecurityMetrics;
 pub use storage::{BackupStats, StorageStats};
 pub use tables::{TableMetrics, TableStats};
+pub use tenants::{TenantMetrics, TenantStats};
 pub use topics::{TopicStats, TopicTraffic};
 pub use traffic::{ClientName, ClientTraffic, TrafficMeter, TrafficRates, TrafficSampler};
 pub use transactions::TransactionStats;
@@ -201,6 +203,9 @@ pub struct Metrics {
     /// The Iceberg tables.
     #[doc(hidden)]
     pub tables: TableMetrics,
+    /// The tenants and views.
+    #[doc(hidden)]
+    pub tenants: TenantMetrics,
     /// The metrics of the write-ahead log's files.
     pub wal: WalMetrics,
     /// The memory budget for schemas.
@@ -369,6 +374,7 @@ impl Metrics {
             racks: RackMetrics::register(&mut registry),
             links: LinkMetrics::register(&mut registry),
             tables: TableMetrics::register(&mut registry),
+            tenants: TenantMetrics::register(&mut registry),
             health: HealthMetrics::register(&mut registry),
             groups: collector(&mut registry),
             topics: collector(&mut registry),
@@ -845,6 +851,13 @@ mod tests {
             .set([("old".to_owned(), LinkStats::default())].into());
         let tables = || [("orders".to_owned(), TableStats::default())].into();
         metrics.tables.collect_from(Box::new(tables));
+        let tenants = || {
+            (
+                [("acme".to_owned(), TenantStats::default())].into(),
+                [("eu".to_owned(), 0)].into(),
+            )
+        };
+        metrics.tenants.collect_from(Box::new(tenants));
         let text = metrics.encode();
         let of_type = |line: &str| {
             line.strip_prefix("# TYPE ")

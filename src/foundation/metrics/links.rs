@@ -110,8 +110,8 @@ const FAMILIES: [Family<LinkStats>; 9] = [
 ];
 
 impl Collector for LinkMetrics {
-    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let links = self.0.lock().clone();
-        named::encode(encoder, &FAMILIES, "link", &links)
+        named::encode(&mut encoder, &FAMILIES, "link", &links)
     }
 }

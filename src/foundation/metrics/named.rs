@@ -17,7 +17,7 @@ pub(crate) enum Series<T> {
 
 /// Encodes nothing if there are no things. The label `noun` has each one's name.
 pub(crate) fn encode<T>(
-    mut encoder: DescriptorEncoder<'_>,
+    encoder: &mut DescriptorEncoder<'_>,
     families: &[Family<T>],
     noun: &str,
     all: &BTreeMap<String, T>,

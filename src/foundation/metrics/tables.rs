@@ -101,8 +101,8 @@ const FAMILIES: [Family<TableStats>; 7] = [
 ];
 
 impl Collector for TableMetrics {
-    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let tables = self.0.get().map(|collect| collect()).unwrap_or_default();
-        named::encode(encoder, &FAMILIES, "table", &tables)
+        named::encode(&mut encoder, &FAMILIES, "table", &tables)
     }
 }

@@ -258,6 +258,10 @@ apis! {
     OttlaAcceptLoss = 20013: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Describes and changes Iceberg tables.
     OttlaTable = 20014: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Describes and changes tenants.
+    OttlaTenant = 20015: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Describes and changes views.
+    OttlaView = 20016: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
 }
 
 /// The first key of Ottla's admin API, far above Kafka's keys and those of other vendors.

@@ -13,6 +13,10 @@ pub const ENFORCE: &str = "ottla.acls.enforce";
 /// on unknown keys.
 pub const ADMIN_SOFTWARE_NAME: &str = "ottla";
 
+/// The end of the `client_software_version` with which an operator's tool asks that listings
+/// include all tenants.
+pub const ALL_TENANTS_SUFFIX: &str = "-all-tenants";
+
 /// The record header with the time before which a share group does not deliver the record.
 pub const DELIVER_AT_HEADER: &str = "ottla-deliver-at";
 

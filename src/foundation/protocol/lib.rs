@@ -22,6 +22,7 @@ pub mod frame;
 pub mod header;
 pub mod marker;
 pub mod messages;
+pub mod names;
 pub mod primitive;
 pub mod record;
 pub mod record_check;

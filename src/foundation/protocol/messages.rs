@@ -72,6 +72,7 @@ pub mod streams_group_topology;
 pub mod sync_group;
 pub mod table;
 pub mod telemetry;
+pub mod tenant;
 pub mod txn_offset_commit;
 pub mod unregister_broker;
 pub mod update_features;
@@ -181,6 +182,7 @@ pub use telemetry::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
     PushTelemetryResponse,
 };
+pub use tenant::{OttlaTenantRequest, OttlaTenantResponse, OttlaViewRequest, OttlaViewResponse};
 pub use txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 pub use unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 pub use update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};

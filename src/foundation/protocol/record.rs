@@ -299,6 +299,17 @@ impl<'a> RecordContents<'a> {
         }
         found
     }
+
+    /// Iterates over the values of all headers with this name.
+    #[doc(hidden)]
+    pub fn headers_named(&self, name: &str) -> impl Iterator<Item = Option<&'a [u8]>> {
+        let mut rest = self.headers;
+        let count = get_length(&mut rest).unwrap_or(0);
+        let all = (0..count)
+            .map_while(move |_| take_slice(&mut rest).ok().zip(take_slice(&mut rest).ok()));
+        all.filter(move |it| it.0 == Some(name.as_bytes()))
+            .map(|it| it.1)
+    }
 }
 
 /// Takes a nullable field with a length prefix from the front of `body`.

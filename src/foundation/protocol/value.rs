@@ -54,6 +54,23 @@ impl Text {
     pub fn detached(&self) -> Self {
         Self(Bytes::copy_from_slice(&self.0))
     }
+
+    /// Returns the contents without validating them again.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn bytes(&self) -> &Bytes {
+        &self.0
+    }
+
+    /// Removes `prefix` without copying. Returns whether the text started with it.
+    #[doc(hidden)]
+    pub fn remove_prefix(&mut self, prefix: &str) -> bool {
+        let has_prefix = self.0.starts_with(prefix.as_bytes());
+        if has_prefix {
+            bytes::Buf::advance(&mut self.0, prefix.len());
+        }
+        has_prefix
+    }
 }
 
 impl Deref for Text {

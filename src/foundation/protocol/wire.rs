@@ -9,6 +9,7 @@
 //! - `[or value]`: the default value, if it differs from the type's default.
 //! - `[ignorable]`: the field is silently dropped in versions that do not have it. Without this
 //!   attribute, a non-default value is an error in those versions.
+//! - `[is Kind]`: the [`NameKind`] of a field with text, bytes or a topic id.
 //!
 //! Tagged fields must be declared in ascending tag order. Declarations are not recursive, so the
 //! nesting depth is bounded.
@@ -18,6 +19,7 @@ use ottla_base::ids::TopicId;
 
 use crate::api::ApiKey;
 use crate::error_code::ErrorCode;
+use crate::names::{NameKind, NameVisitor};
 use crate::primitive::{DecodeError, EncodeError, Source, WireContext, Writer};
 use crate::value::{Records, Text};
 
@@ -39,6 +41,10 @@ pub trait Wire: Sized {
     fn throttle_ms(&self) -> i32 {
         0
     }
+    /// Passes the names in the value to `visitor`. `kind` is that of the field that holds the value.
+    #[doc(hidden)]
+    #[inline]
+    fn visit_names(&mut self, _kind: NameKind, _visitor: &mut NameVisitor<'_>) {}
 }
 
 /// A type with a null encoding, so that an `Option` of it can also appear in messages.
@@ -56,6 +62,10 @@ pub trait Nullable: Sized {
         writer: &mut Writer,
         at: WireContext,
     ) -> Result<(), EncodeError>;
+    /// Implements [`Wire::visit_names`].
+    #[doc(hidden)]
+    #[inline]
+    fn visit_present(&mut self, _kind: NameKind, _visitor: &mut NameVisitor<'_>) {}
 }
 
 /// The declared properties of a message field, other than its type and default.
@@ -285,6 +295,13 @@ impl Nullable for Text {
     ) -> Result<(), EncodeError> {
         writer.text(at, value.map(Self::as_str))
     }
+
+    #[inline]
+    fn visit_present(&mut self, kind: NameKind, visitor: &mut NameVisitor<'_>) {
+        if !matches!(kind, NameKind::Plain | NameKind::Local) {
+            (visitor.visit)(kind, self);
+        }
+    }
 }
 
 impl Nullable for Records {
@@ -331,6 +348,16 @@ impl Nullable for Bytes {
         writer.raw(value.map_or(&[], |bytes| bytes));
         Ok(())
     }
+
+    #[inline]
+    fn visit_present(&mut self, kind: NameKind, visitor: &mut NameVisitor<'_>) {
+        if kind == NameKind::Message
+            && let Some(mut text) = Text::from_utf8(self.clone())
+        {
+            (visitor.visit)(kind, &mut text);
+            *self = text.bytes().clone();
+        }
+    }
 }
 
 impl<T: Wire> Nullable for Vec<T> {
@@ -371,6 +398,11 @@ impl<T: Wire> Nullable for Vec<T> {
             .flatten()
             .try_for_each(|value| value.write(writer, element))
     }
+
+    #[inline]
+    fn visit_present(&mut self, kind: NameKind, visitor: &mut NameVisitor<'_>) {
+        self.iter_mut().for_each(|it| it.visit_names(kind, visitor));
+    }
 }
 
 impl<T: Nullable> Wire for Option<T> {
@@ -392,6 +424,12 @@ impl<T: Nullable> Wire for Option<T> {
     fn is_null(&self) -> bool {
         self.is_none()
     }
+
+    #[inline]
+    fn visit_names(&mut self, kind: NameKind, visitor: &mut NameVisitor<'_>) {
+        self.iter_mut()
+            .for_each(|it| it.visit_present(kind, visitor));
+    }
 }
 
 /// Implements `Wire` for a non-nullable type in terms of its `Nullable` implementation.
@@ -411,6 +449,11 @@ macro_rules! never_null {
             #[inline]
             fn write(&self, writer: &mut Writer, at: WireContext) -> Result<(), EncodeError> {
                 Self::write_nullable(Some(self), writer, at)
+            }
+
+            #[inline]
+            fn visit_names(&mut self, kind: NameKind, visitor: &mut NameVisitor<'_>) {
+                self.visit_present(kind, visitor);
             }
         }
     };
@@ -537,6 +580,17 @@ macro_rules! structure {
         impl $crate::wire::Wire for $name {
             $($crate::wire::throttle! { $field $($range)+ })*
 
+            #[inline]
+            fn visit_names(&mut self, _: $crate::names::NameKind, visitor: &mut $crate::names::NameVisitor<'_>) {
+                $({
+                    let (first, last) = $crate::wire::versions!($($range)+);
+                    if (first..=last).contains(&visitor.version) {
+                        let kind = $crate::names::name_kind!(self $([$($attribute)+])*);
+                        self.$field.visit_names(kind, visitor);
+                    }
+                })*
+            }
+
             fn min_bytes(at: $crate::primitive::WireContext) -> usize {
                 use $crate::wire::{field, Field, Wire};
                 let mut bytes = usize::from(at.flexible);
@@ -637,6 +691,11 @@ macro_rules! structure {
                 use $crate::wire::Wire;
                 writer.i8(if value.is_some() { 1 } else { -1 });
                 value.map_or(Ok(()), |value| value.write(writer, at))
+            }
+
+            #[inline]
+            fn visit_present(&mut self, kind: $crate::names::NameKind, visitor: &mut $crate::names::NameVisitor<'_>) {
+                $crate::wire::Wire::visit_names(self, kind, visitor);
             }
         }
     };

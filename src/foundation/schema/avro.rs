@@ -14,6 +14,7 @@ mod model;
 mod names;
 mod numbers;
 mod parser;
+mod paths;
 mod printer;
 mod redefinition;
 mod scalars;
@@ -47,6 +48,10 @@ pub(crate) struct AvroSchema {
 }
 
 impl AvroSchema {
+    pub(crate) fn time_type(&self, path: &[String]) -> Option<crate::text::TimeType> {
+        paths::time_type(&self.types, self.root, path)
+    }
+
     pub(crate) fn parse(
         text: &str,
         dependencies: &[Dependency<'_>],
@@ -161,6 +166,15 @@ impl AvroSchema {
         warnings: &mut Warnings,
     ) -> Result<String, PayloadError> {
         decoder::decode(&self.types, self.root, payload, options, warnings)
+    }
+
+    pub(crate) fn decode_fields(
+        &self,
+        payload: &[u8],
+        options: DecodeOptions,
+        fields: &[&str],
+    ) -> Result<String, PayloadError> {
+        decoder::decode_fields(&self.types, self.root, payload, options, fields)
     }
 
     pub(crate) fn encode_with(

@@ -4,6 +4,8 @@
 
 mod mistakes;
 pub(crate) mod parser;
+#[doc(hidden)]
+pub mod tokens;
 
 use std::fmt::{self, Write as _};
 

@@ -3,6 +3,8 @@
 
 mod avro;
 mod common;
+#[doc(hidden)]
+pub mod filter;
 pub mod framing;
 pub mod json;
 mod json_schema;
@@ -49,6 +51,14 @@ macro_rules! each_format {
 pub mod typed;
 
 impl Schema {
+    /// Returns the type of the field at `path` in the decoded JSON, if that shows a time as a number.
+    fn time_type(&self, path: &[String]) -> Option<text::TimeType> {
+        match &self.0 {
+            Format::Avro(it) => it.time_type(path),
+            Format::Protobuf(_) | Format::Json(_) => None,
+        }
+    }
+
     /// Parses a schema. `schema_type` is `AVRO`, `PROTOBUF` or `JSON`. Each of the `dependencies`
     /// comes after those that it refers to.
     ///
@@ -236,6 +246,24 @@ impl Schema {
         let decoded = each_format!(self, it => it.decode_with(message, payload, options, warnings));
         warnings.leave(0);
         decoded.inspect_err(|_| warnings.truncate(length))
+    }
+
+    /// Like [`Self::decode_with`], but may leave out the top-level fields that are not in `fields`.
+    ///
+    /// # Errors
+    /// Fails if any part of the payload is invalid.
+    #[doc(hidden)]
+    pub fn decode_fields(
+        &self,
+        message: &[i32],
+        payload: &[u8],
+        options: DecodeOptions,
+        fields: Option<&[&str]>,
+    ) -> Result<String, PayloadError> {
+        match (&self.0, fields) {
+            (Format::Avro(it), Some(fields)) => it.decode_fields(payload, options, fields),
+            _ => self.decode_with(message, payload, options, &mut Warnings::default()),
+        }
     }
 
     /// Appends the payload for `value` to `out`.

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, HttpBody, to_bytes};
+use axum::extract::ConnectInfo;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -133,7 +134,11 @@ where
     .await
 }
 
-async fn show_metrics(State(admin): State<Admin>, headers: HeaderMap) -> Response {
+async fn show_metrics(
+    State(admin): State<Admin>,
+    ConnectInfo(peer): ConnectInfo<PeerAddress>,
+    headers: HeaderMap,
+) -> Response {
     if !admin.health.admits(
         headers
             .get(header::AUTHORIZATION)
@@ -148,11 +153,16 @@ async fn show_metrics(State(admin): State<Admin>, headers: HeaderMap) -> Respons
             .into_response();
     }
     admin.health.update_metrics().await;
-    (
-        [(header::CONTENT_TYPE, OPENMETRICS)],
-        admin.metrics.encode(),
-    )
-        .into_response()
+    let mut text = admin.metrics.encode();
+    // Tenants can reach this port for the console, so without a token only this host sees their series.
+    let is_remote = peer.0.is_some_and(|it| !it.to_canonical().is_loopback())
+        || ottla_net::PROXY_HEADERS
+            .iter()
+            .any(|it| headers.contains_key(*it));
+    if admin.health.admits(None) && is_remote {
+        text = ottla_metrics::TenantMetrics::omit(&text);
+    }
+    ([(header::CONTENT_TYPE, OPENMETRICS)], text).into_response()
 }
 
 async fn show_healthy(State(admin): State<Admin>) -> Response {

@@ -133,7 +133,11 @@ impl GroupMetricsCollector {
                 continue;
             };
             walk.begin();
-            let mut marks = |id| {
+            let mut marks = |id: PartitionId| {
+                let id = PartitionId {
+                    topic: self.controller.source_of(id.topic),
+                    ..id
+                };
                 let replica = self.replicas.get(id);
                 if let Some(replica) = replica.as_ref().filter(|_| self.is_in_sync(id)) {
                     let mut marks = replica.watermarks();
@@ -156,7 +160,7 @@ impl GroupMetricsCollector {
                     .chain(local)
                     .max_by_key(|marks| marks.high_watermark)
             };
-            let topic = |name: &str| self.controller.topic_id(name);
+            let topic = |name: &str| self.controller.readable_id(name);
             let mut goes_on = true;
             while goes_on {
                 let machine = replica.machine();
@@ -306,7 +310,9 @@ impl OffsetScan {
                 .last_key_value()
                 .is_none_or(|(last, _)| *last < names);
         // Skip deleted topics without counting them as omitted, because their offsets expire soon.
-        let fits = id.is_some() && !is_past && names.0.len() <= NAME_BYTES_MAX;
+        let fits = id.is_some()
+            && !is_past
+            && ottla_base::namespace::local(&names.0).len() <= NAME_BYTES_MAX;
         self.left_out += u64::from(id.is_some() && !fits);
         let shown = id.filter(|_| fits).map(|id| (names.0, names.1, id));
         GroupTopicTotals {

@@ -143,7 +143,7 @@ impl Transactions {
     /// # Errors
     /// Fails if the id is empty or there are no coordinator partitions.
     pub fn coordinator_of(&self, id: &str) -> Result<PartitionId, ErrorCode> {
-        if id.is_empty() {
+        if ottla_base::namespace::local(id).is_empty() {
             return Err(ErrorCode::INVALID_REQUEST);
         }
         self.controller

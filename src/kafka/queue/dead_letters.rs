@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_base::ids::{PartitionId, PartitionIndex};
+use ottla_base::namespace::{local, namespace_of, qualify};
 use ottla_protocol::batch::BATCH_BYTES_MAX;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::extension::{DEAD_LETTER_HEADER_PREFIX, REDRIVE_HEADER_PREFIX};
@@ -182,7 +183,7 @@ fn find_destination(
     let source = metadata
         .topic_by_id(id.topic)
         .ok_or("the source topic was deleted")?;
-    let target = metadata.topic(&topic).ok_or_else(|| {
+    let target = metadata.topic(&qualify(namespace_of(name), &topic)).ok_or_else(|| {
         format!("the dead-letter topic {topic} does not exist: create it with errors.deadletterqueue.group.enable=true")
     })?;
 
@@ -205,7 +206,7 @@ fn find_destination(
     if let Some(why) = unsuitable {
         return Err(format!("the dead-letter topic {topic} {why}"));
     }
-    check_owner(metadata, name, &source.name, &topic)?;
+    check_owner(metadata, name, local(&source.name), &topic)?;
 
     let count = i32::try_from(target.partitions.len()).unwrap_or(i32::MAX);
     Ok(Some(Destination {
@@ -214,7 +215,7 @@ fn find_destination(
             partition: PartitionIndex(id.partition.0 % count),
         },
         topic,
-        source_topic: source.name.clone(),
+        source_topic: local(&source.name).to_owned(),
         copies_records: config.copies_records,
     }))
 }
@@ -226,7 +227,7 @@ fn check_owner(
     source: &str,
     target: &str,
 ) -> Result<(), String> {
-    let access = metadata.access();
+    let access = metadata.access_in(namespace_of(name));
     let owner = metadata
         .queues()
         .settings(name)
@@ -277,7 +278,7 @@ impl Destination {
             ("topic", self.source_topic.clone()),
             ("partition", source.partition.to_string()),
             ("offset", record.offset.to_string()),
-            ("group", group.to_owned()),
+            ("group", local(group).to_owned()),
             ("delivery.count", span.deliveries.to_string()),
             ("message", message.to_owned()),
         ];

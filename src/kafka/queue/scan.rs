@@ -221,7 +221,7 @@ impl<'a> Scan<'a> {
         record: &Record,
         mut scanned: ScannedRecords,
     ) -> Result<ScannedRecords, Outcome> {
-        if header_value(record, REDRIVE_GROUP_HEADER).is_some_and(|it| it != self.group.as_bytes())
+        if header_value(record, REDRIVE_GROUP_HEADER).is_some_and(|it| it != ottla_base::namespace::local(self.group).as_bytes())
             // A worker may have forwarded the record with its headers.
             && header_value(record, REDRIVE_TOPIC_HEADER).is_none_or(|it| it == self.topic.to_string().as_bytes())
         {

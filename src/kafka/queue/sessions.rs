@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ottla_base::ids::{BrokerId, PartitionId, RaftIndex};
+use ottla_base::namespace::namespace_of;
 use ottla_base::sync::Mutex;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::value::Text;
@@ -19,6 +20,8 @@ use crate::span::MemberId;
 pub const SESSION_PARTITIONS_MAX: usize = 10_000;
 /// The maximum number of partitions in all share sessions of a broker.
 pub const BROKER_PARTITIONS_MAX: usize = 1_000_000;
+/// A tenant may have this fraction of a broker's sessions and of their partitions.
+const TENANT_SHARE: usize = 4;
 
 const OPEN_EPOCH: i32 = 0;
 const CLOSE_EPOCH: i32 = -1;
@@ -62,6 +65,8 @@ pub struct ShareSession {
     pub(crate) state: Mutex<SessionState>,
     /// The number of partitions in all sessions of the broker.
     broker_partitions: Arc<AtomicUsize>,
+    /// The limit on `broker_partitions`.
+    partitions_max: usize,
 }
 
 impl Drop for ShareSession {
@@ -139,7 +144,7 @@ impl ShareSession {
         let mut state = self.state.lock();
         if !state.partitions.contains_key(&id) {
             if state.partitions.len() >= SESSION_PARTITIONS_MAX
-                || self.broker_partitions.load(Relaxed) >= BROKER_PARTITIONS_MAX
+                || self.broker_partitions.load(Relaxed) >= self.partitions_max
             {
                 return false;
             }
@@ -172,6 +177,8 @@ pub(crate) struct Sessions {
     open: BTreeMap<(Text, Text), (Arc<ShareSession>, i32)>,
     by_connection: BTreeSet<(u64, Text, Text)>,
     partitions: Arc<AtomicUsize>,
+    /// The same count for each tenant. Each of its sessions holds a reference.
+    of_tenants: BTreeMap<String, Arc<AtomicUsize>>,
 }
 
 impl Sessions {
@@ -188,6 +195,20 @@ impl Sessions {
             return Err(QueueError::new(ErrorCode::SHARE_SESSION_LIMIT_REACHED, why));
         }
 
+        let (partitions, partitions_max) = match namespace_of(&group) {
+            "" => (&self.partitions, BROKER_PARTITIONS_MAX),
+            namespace => {
+                let own = self.of_tenants.entry(namespace.to_owned()).or_default();
+                let most = sessions_max.div_ceil(TENANT_SHARE);
+                if Arc::strong_count(own) > most {
+                    let why = format!(
+                        "A tenant has at most {most} share sessions on a broker (queues.sessions)."
+                    );
+                    return Err(QueueError::new(ErrorCode::SHARE_SESSION_LIMIT_REACHED, why));
+                }
+                (&*own, BROKER_PARTITIONS_MAX / TENANT_SHARE)
+            }
+        };
         let session = Arc::new(ShareSession {
             group: group.clone(),
             member_name: member_name.clone(),
@@ -195,7 +216,8 @@ impl Sessions {
             connection: request.connection,
             mailbox: Arc::default(),
             state: Mutex::default(),
-            broker_partitions: Arc::clone(&self.partitions),
+            broker_partitions: Arc::clone(partitions),
+            partitions_max,
         });
         self.by_connection
             .insert((request.connection, group.clone(), member_name.clone()));

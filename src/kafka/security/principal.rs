@@ -10,6 +10,7 @@ pub struct Principal {
     /// Whether the principal is a super user, which bypasses all ACL checks.
     pub is_super: bool,
     pub(super) token_id: Option<String>,
+    namespace: String,
 }
 
 impl Principal {
@@ -19,6 +20,7 @@ impl Principal {
             is_super: super_users.contains(&name),
             name,
             token_id: None,
+            namespace: String::new(),
         }
     }
 
@@ -26,6 +28,42 @@ impl Principal {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Makes the principal a user of a tenant, whose name it must end in. Only the tenant's admins
+    /// are super users there.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_tenant(self, namespace: &str) -> Self {
+        Self {
+            namespace: namespace.to_owned(),
+            is_super: false,
+            ..self
+        }
+    }
+
+    /// Returns the namespace of the principal's tenant.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn namespace(&self) -> &str {
+        &self.namespace
+    }
+
+    /// Returns the name that the tenant's ACLs use, such as `User:ann` for `ann@acme`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn local_name(&self) -> &str {
+        match self.namespace.is_empty() {
+            true => &self.name,
+            false => self.name.rsplit_once('@').map_or(&self.name, |it| it.0),
+        }
+    }
+
+    /// Like [`Self::local_name`], without `User:`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn local_user(&self) -> &str {
+        &self.local_name()["User:".len()..]
     }
 
     /// Returns the user name used in quotas, such as `ann`.
@@ -45,6 +83,7 @@ impl Principal {
     pub fn has_rights_of(&self, other: &Self) -> bool {
         self.name() == other.name()
             && self.is_super == other.is_super
+            && self.namespace == other.namespace
             && self.token_id.is_some() == other.token_id.is_some()
     }
 

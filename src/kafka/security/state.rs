@@ -159,6 +159,13 @@ impl Security {
         self.issuer.as_ref().is_some_and(Issuer::lacks_keys)
     }
 
+    /// Returns whether the admin port's metrics need a token.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_admin_token(&self) -> bool {
+        self.admin_token.is_some()
+    }
+
     /// Returns whether the given `Authorization` header grants read access to the admin port.
     #[must_use]
     pub fn admits_to_admin(&self, authorization: Option<&str>) -> bool {

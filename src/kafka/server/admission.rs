@@ -137,7 +137,7 @@ async fn identify(
     listener: Arc<OpenListener>,
     connection: Connection,
 ) -> Result<Option<AdmittedConnection>, ConnectionError> {
-    let session = Session::new(listener, context.security.anonymous());
+    let session = Session::new(listener, context.security.anonymous(), None);
     let anonymous = AdmittedConnection {
         connection,
         session,
@@ -278,7 +278,11 @@ async fn authenticate(
                     format!("TLS: none of tls.principal_rules fits {subject:?}"),
                 );
             };
-            client.session = Session::new(Arc::clone(&listener), principal);
+            let selected = context.select_tenant(principal).map_err(str::to_owned);
+            client.session = match selected.and_then(|it| Ok((context.connect_tenant(&it)?, it))) {
+                Ok((tenant, principal)) => Session::new(Arc::clone(&listener), principal, tenant),
+                Err(why) => return refused(&client.session, why),
+            };
             security.metrics.logins.inc();
             audit(&client.session, true, "certificate");
         }
@@ -292,8 +296,9 @@ async fn authenticate(
                 return Ok(None);
             }
             if let Some(principal) = client.sign_in.principal.clone() {
+                let tenant = client.sign_in.tenant.take();
                 return Ok(Some(AdmittedConnection {
-                    session: client.session.authenticated_as(principal),
+                    session: client.session.authenticated_as(principal, tenant),
                     ..client
                 }));
             }

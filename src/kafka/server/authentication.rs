@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::call::Call;
 use crate::context::Context;
 use crate::reply::{ConnectionError, Reply};
+use crate::tenants::TenantConnection;
 
 /// The maximum time that a connection may stay unauthenticated.
 pub(super) const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,6 +43,8 @@ pub(super) struct SaslState {
     ends: Option<Instant>,
     /// The secret with which the client's delegation token was last verified.
     verified_secret: Option<SecretVersion>,
+    /// The connection's place in its tenant, until the session takes it.
+    pub(super) tenant: Option<TenantConnection>,
 }
 
 impl SaslState {
@@ -184,11 +187,7 @@ impl SaslState {
             Instant::now(),
         );
         let (context, mechanism) = (&call.context, exchange.mechanism().name());
-        let stored = |user: &str, hash: ScramHash| {
-            context
-                .controller
-                .read(|controller| controller.access().users.get(user)?.get(&hash).cloned())
-        };
+        let stored = |user: &str, hash: ScramHash| context.credential(user, hash);
         let setting = ExchangeContext {
             security: &context.security,
             stored: &stored,
@@ -277,7 +276,23 @@ impl SaslState {
         login: Login,
         mechanism: &str,
     ) -> Result<i64, AuthenticationFailure> {
-        let (security, principal) = (&call.context.security, login.principal);
+        let user = login.principal.user().to_owned();
+        let refusal = |why: &str| AuthenticationFailure {
+            user: Some(user.clone()),
+            ..AuthenticationFailure::new(why)
+                .with_client_message(&format!("Authentication failed: {why}"))
+        };
+        let security = &call.context.security;
+        let principal = call
+            .context
+            .select_tenant(login.principal)
+            .map_err(refusal)?;
+        if self.principal.is_none() {
+            self.tenant = call
+                .context
+                .connect_tenant(&principal)
+                .map_err(|why| refusal(&why))?;
+        }
         if let Some(before) = self
             .principal
             .as_ref()

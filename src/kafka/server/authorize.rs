@@ -8,14 +8,18 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
 
+use ottla_base::flaws::Flaw;
 use ottla_base::ids::TopicId;
+use ottla_base::namespace::{namespace_of, split};
+use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::value::Text;
 use ottla_security::audit::Event;
 use ottla_state::access::{Acls, CLUSTER_NAME, Client, Operation, ResourceType};
 use ottla_state::metadata::ClusterMetadata;
 
 use crate::call::Call;
-use crate::checks::{checks, operations};
+use crate::checks::{checks, is_safe_for_tenants, operations};
 
 /// The maximum number of denials that one request writes to the audit log. Further denials are
 /// counted as dropped.
@@ -32,14 +36,14 @@ impl Call {
     /// super user.
     #[must_use]
     pub fn is_restricted(&self) -> bool {
-        self.is_enforced && !self.session.principal.is_super
+        self.is_enforced && !self.is_super
     }
 
     /// Returns the principal and address that ACLs are matched against.
     #[must_use]
     pub fn client(&self) -> Client<'_> {
         Client {
-            principal: self.session.principal.name(),
+            principal: self.session.principal.local_name(),
             address: self.peer.ip(),
         }
     }
@@ -55,16 +59,68 @@ impl Call {
             checks(api).contains(&(operation, kind)),
             "{operation} {kind} is not in the table for {api}"
         );
+        if !self.namespace().is_empty() && !is_safe_for_tenants(api) {
+            return false;
+        }
         !self.is_restricted()
             || self
                 .context
                 .controller
-                .read(|controller| allows(&controller.access().acls))
+                .read(|it| allows(&it.access_in(self.namespace()).acls))
+    }
+
+    /// Returns whether a stored name belongs to the client's tenant.
+    pub(super) fn owns(&self, name: &str) -> bool {
+        namespace_of(name) == self.namespace()
+    }
+
+    /// Returns whether listings of topics, groups and transactions include those of all tenants.
+    pub(super) fn lists_all_tenants(&self) -> bool {
+        self.has_tenants && self.session.wants_all_tenants.load(Relaxed) && self.spans_tenants()
+    }
+
+    /// Returns whether a stored name belongs in this client's listings, if it may describe it.
+    pub(super) fn lists(&self, name: &str) -> bool {
+        self.owns(name) || self.lists_all_tenants()
+    }
+
+    /// Returns whether the operator may perform `operation` on another tenant's resource.
+    fn may_as_operator(&self, operation: Operation) -> bool {
+        let is_description = matches!(operation, Operation::Describe | Operation::DescribeConfigs)
+            || self.header.api == ApiKey::DescribeProducers;
+        let is_repair = matches!(
+            self.header.api,
+            ApiKey::OttlaStorage | ApiKey::WriteTxnMarkers
+        );
+        self.spans_tenants()
+            && (is_description || (is_repair && self.is_operator(Operation::Alter)))
+    }
+
+    /// Returns the stored name of a topic or a view. Another tenant's id is unknown.
+    pub(super) fn readable_name(&self, id: TopicId) -> Option<Text> {
+        let name = self
+            .context
+            .controller
+            .read(|it| Some(Text::from(it.readable_by_id(id)?.name)));
+        name.filter(|it| {
+            self.owns(it) || self.context.node.flaws().has(Flaw::ForeignTopicIdResolved)
+        })
     }
 
     /// Returns whether the client is authorized to perform `operation` on the named resource.
     #[must_use]
     pub fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
+        let (namespace, name) = match kind {
+            ResourceType::Topic | ResourceType::Group | ResourceType::TransactionalId
+                if !name.is_empty() =>
+            {
+                split(name)
+            }
+            _ => (self.namespace(), name),
+        };
+        if namespace != self.namespace() {
+            return self.may_as_operator(operation);
+        }
         self.evaluate_acls(operation, kind, |acls| {
             acls.allows(self.client(), operation, kind, name)
         })
@@ -80,6 +136,11 @@ impl Call {
     #[must_use]
     pub fn sees_topic(&self, name: &str) -> bool {
         self.may(Operation::Describe, ResourceType::Topic, name)
+    }
+
+    /// Like [`Call::sees_topic`], for a name that a group's state has without a namespace.
+    pub(super) fn sees_local_topic(&self, name: &str) -> bool {
+        self.sees_topic(&self.qualify(name))
     }
 
     /// Returns whether the client is authorized to perform `operation` on at least one topic.
@@ -101,10 +162,12 @@ impl Call {
         }
         self.context.controller.read(|controller| {
             operation_bits(all.filter(|operation| {
-                controller
-                    .access()
-                    .acls
-                    .allows(self.client(), *operation, kind, name)
+                controller.access_in(self.namespace()).acls.allows(
+                    self.client(),
+                    *operation,
+                    kind,
+                    split(name).1,
+                )
             }))
         })
     }
@@ -127,28 +190,27 @@ impl Call {
         self.check(operation, ResourceType::Topic, name)
     }
 
-    /// Authorizes an operation on a topic given by id. If ACLs apply or auditing is on, an unknown
+    /// Authorizes an operation on a topic given by id. With ACLs, tenants or auditing, an unknown
     /// id fails with `UNKNOWN_TOPIC_ID`.
     pub fn check_topic_id(&self, operation: Operation, id: TopicId) -> Result<(), ErrorCode> {
         // Only the audit log and a denial need a copy of the name.
         let allows = |controller: &ClusterMetadata| {
-            controller.topic_by_id(id).is_some_and(|topic| {
-                let acls = &controller.access().acls;
-                acls.allows(self.client(), operation, ResourceType::Topic, &topic.name)
+            controller.readable_by_id(id).is_some_and(|topic| {
+                let (namespace, name) = split(topic.name);
+                let acls = &controller.access_in(namespace).acls;
+                namespace == self.namespace()
+                    && (!self.is_restricted()
+                        || acls.allows(self.client(), operation, ResourceType::Topic, name))
             })
         };
         if self.context.security.audit.is_none()
-            && (!self.is_restricted() || self.context.controller.read(allows))
+            && (!(self.is_restricted() || self.has_tenants) || self.context.controller.read(allows))
         {
             return Ok(());
         }
         self.check_topic(
             operation,
-            &self
-                .context
-                .controller
-                .topic_name(id)
-                .ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?,
+            &self.readable_name(id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?,
         )
     }
 
@@ -161,7 +223,7 @@ impl Call {
     ) -> Result<(), ErrorCode> {
         let kind = ResourceType::Topic;
         self.record_decision(
-            self.may_cluster(operation) || self.may(operation, kind, name),
+            (self.owns(name) && self.may_cluster(operation)) || self.may(operation, kind, name),
             operation,
             kind,
             name,
@@ -181,6 +243,12 @@ impl Call {
     /// Authorizes an operation on the cluster.
     pub fn check_cluster(&self, operation: Operation) -> Result<(), ErrorCode> {
         self.check(operation, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    /// Authorizes an operation on the brokers, which no tenant's permissions cover.
+    pub(super) fn check_operator(&self, operation: Operation) -> Result<(), ErrorCode> {
+        let allowed = self.namespace().is_empty() && self.may_cluster(operation);
+        self.record_decision(allowed, operation, ResourceType::Cluster, CLUSTER_NAME)
     }
 
     pub(super) fn check(

@@ -130,6 +130,16 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
         Api::OttlaTable => &[(Describe, Topic), (Read, Topic), (Delete, Topic)],
         Api::OttlaBalance | Api::OttlaLink => &[(Describe, Cluster), (Alter, Cluster)],
         Api::AlterClientQuotas => &[(AlterConfigs, Cluster)],
+        Api::OttlaTenant => &[(Describe, Cluster), (Alter, Cluster)],
+        Api::OttlaView => &[
+            (Describe, Topic),
+            (Read, Topic),
+            (Create, Topic),
+            (Create, Cluster),
+            (Delete, Topic),
+            (Delete, Cluster),
+            (Alter, Cluster),
+        ],
         Api::DescribeAcls
         | Api::DescribeLogDirs
         | Api::ListPartitionReassignments
@@ -145,6 +155,126 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
         | Api::UpdateFeatures
         | Api::UnregisterBroker => &[(Alter, Cluster)],
     }
+}
+
+/// Returns whether the handler of `api` keeps a tenant's clients within their tenant. In every other
+/// API, they are denied all permissions.
+pub(super) const fn is_safe_for_tenants(api: Api) -> bool {
+    match api {
+        Api::Produce
+        | Api::Fetch
+        | Api::ListOffsets
+        | Api::Metadata
+        | Api::OffsetCommit
+        | Api::OffsetFetch
+        | Api::FindCoordinator
+        | Api::JoinGroup
+        | Api::Heartbeat
+        | Api::LeaveGroup
+        | Api::SyncGroup
+        | Api::DescribeGroups
+        | Api::ListGroups
+        | Api::SaslHandshake
+        | Api::ApiVersions
+        | Api::CreateTopics
+        | Api::DeleteTopics
+        | Api::DeleteRecords
+        | Api::InitProducerId
+        | Api::OffsetForLeaderEpoch
+        | Api::AddPartitionsToTxn
+        | Api::AddOffsetsToTxn
+        | Api::EndTxn
+        | Api::WriteTxnMarkers
+        | Api::TxnOffsetCommit
+        | Api::DescribeAcls
+        | Api::CreateAcls
+        | Api::DeleteAcls
+        | Api::DescribeConfigs
+        | Api::AlterConfigs
+        | Api::DescribeLogDirs
+        | Api::SaslAuthenticate
+        | Api::CreatePartitions
+        | Api::CreateDelegationToken
+        | Api::RenewDelegationToken
+        | Api::ExpireDelegationToken
+        | Api::DescribeDelegationToken
+        | Api::DeleteGroups
+        | Api::IncrementalAlterConfigs
+        | Api::ListPartitionReassignments
+        | Api::OffsetDelete
+        | Api::DescribeClientQuotas
+        | Api::AlterClientQuotas
+        | Api::DescribeUserScramCredentials
+        | Api::AlterUserScramCredentials
+        | Api::DescribeCluster
+        | Api::DescribeProducers
+        | Api::DescribeTransactions
+        | Api::ListTransactions
+        | Api::ConsumerGroupHeartbeat
+        | Api::ConsumerGroupDescribe
+        | Api::GetTelemetrySubscriptions
+        | Api::PushTelemetry
+        | Api::ListConfigResources
+        | Api::DescribeTopicPartitions
+        | Api::ShareGroupHeartbeat
+        | Api::ShareGroupDescribe
+        | Api::ShareFetch
+        | Api::ShareAcknowledge
+        | Api::StreamsGroupHeartbeat
+        | Api::StreamsGroupDescribe
+        | Api::DescribeShareGroupOffsets
+        | Api::AlterShareGroupOffsets
+        | Api::DeleteShareGroupOffsets
+        | Api::StreamsGroupTopologyDescriptionUpdate
+        | Api::OttlaDescribeGroupLag
+        | Api::OttlaDescribeCompaction
+        | Api::OttlaCompactTopic
+        | Api::OttlaDescribeHealth
+        | Api::OttlaDescribeQueues
+        | Api::OttlaSchemaRegistry
+        | Api::OttlaAcknowledge
+        | Api::OttlaStorage
+        | Api::OttlaDescribeActivity
+        | Api::OttlaLink
+        | Api::OttlaTable
+        | Api::OttlaTenant
+        | Api::OttlaView => true,
+        Api::AlterReplicaLogDirs
+        | Api::ElectLeaders
+        | Api::AlterPartitionReassignments
+        | Api::DescribeQuorum
+        | Api::UpdateFeatures
+        | Api::UnregisterBroker
+        | Api::OttlaDescribeBroker
+        | Api::OttlaDeclareBrokerLost
+        | Api::OttlaBalance
+        | Api::OttlaAcceptLoss => false,
+    }
+}
+
+/// Returns whether the operator may give other tenants' stored names in `api`. None of these
+/// carries records or changes a group.
+pub(super) const fn takes_stored_names(api: Api) -> bool {
+    !is_safe_for_tenants(api)
+        || matches!(
+            api,
+            Api::Metadata
+                | Api::DescribeTopicPartitions
+                | Api::DescribeConfigs
+                | Api::ListOffsets
+                | Api::DescribeLogDirs
+                | Api::ListPartitionReassignments
+                | Api::FindCoordinator
+                | Api::ListGroups
+                | Api::DescribeProducers
+                | Api::DescribeTransactions
+                | Api::ListTransactions
+                | Api::WriteTxnMarkers
+                | Api::OttlaStorage
+                | Api::OttlaDescribeHealth
+                | Api::OttlaDescribeActivity
+                | Api::OttlaDescribeCompaction
+        )
 }
 
 /// Returns the operations that apply to a resource type, for computing `authorized_operations`.

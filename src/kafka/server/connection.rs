@@ -188,6 +188,7 @@ async fn read_requests(
 ) -> Result<(), ConnectionError> {
     let room = Arc::new(Semaphore::new(REPLY_BYTES_WAITING_MAX));
     let mut stopped = pin!(stop.wait());
+    let mut deleted = peer.session.tenant().map(|it| Box::pin(it.deletion.wait()));
     let mut idle = context.limits.idle;
     // Shutdown must not cancel `dispatch`: some batches may already be written, and the producer
     // needs their result.
@@ -196,6 +197,7 @@ async fn read_requests(
             biased;
             next = frames.next(context, &peer.session, idle) => next?,
             () = &mut stopped => None,
+            Some(()) = futures::future::OptionFuture::from(deleted.as_mut()) => return Err(ConnectionError::TenantDeleted),
         };
         let Some((frame, mut memory)) = next else {
             break;
@@ -326,7 +328,7 @@ impl FrameReader {
             tokio::time::sleep(time).await;
         }
 
-        let (frame, memory) = self.paced_frame(context).await?;
+        let (frame, memory) = self.paced_frame(context, session).await?;
         // A client that gave up waiting has reported a failure, and may have sent the request again.
         if was_muted && self.has_peer_left().await && expects_response(&frame) {
             return Ok(None);
@@ -353,9 +355,10 @@ impl FrameReader {
     async fn paced_frame(
         &mut self,
         context: &Context,
+        session: &Session,
     ) -> Result<(Bytes, MemoryPermit), ConnectionError> {
         let progress = FrameProgress::default();
-        let frame = self.frame(context, &progress);
+        let frame = self.frame(context, session, &progress);
         tokio::pin!(frame);
         // A small frame has usually arrived in full, and needs no timer.
         if let Some(outcome) = poll_immediate(&mut frame).await {
@@ -420,6 +423,7 @@ impl FrameReader {
     async fn frame(
         &mut self,
         context: &Context,
+        session: &Session,
         progress: &FrameProgress,
     ) -> Result<(Bytes, MemoryPermit), ConnectionError> {
         while self.buffer.len() < PREFIX_BYTES {
@@ -445,7 +449,8 @@ impl FrameReader {
                 detect_other_protocol(front).map_or_else(|| error.into(), ConnectionError::Foreign)
             })?;
 
-        let (mut memory, mut granted) = (MemoryPermit::default(), 0);
+        let memory = session.tenant().map(|it| MemoryPermit::within(&it.memory));
+        let (mut memory, mut granted) = (memory.unwrap_or_default(), 0);
         while granted < whole || self.buffer.len() < whole {
             // Reserve at most twice the bytes received so far, so that a frame that is announced
             // but never sent costs little memory.

@@ -18,11 +18,14 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_queue::Queues;
 use ottla_raft::Node;
 use ottla_replica::ReplicaSet;
+use ottla_security::Principal;
 use ottla_security::Security;
+use ottla_state::access::{Credential, ScramHash};
 use ottla_state::broker_config::{CONNECTIONS, DynamicConfigs};
 use ottla_state::group_config::Bounds;
 use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
-use ottla_state::topic_config::BrokerValues;
+use ottla_state::tenants::{Selection, View};
+use ottla_state::topic_config::{self, BrokerValues};
 use rand::Rng;
 use rand::rngs::StdRng;
 
@@ -39,6 +42,7 @@ use crate::scan_cache::ScanCache;
 use crate::schemas::Schemas;
 use crate::tables::TableApi;
 use crate::telemetry::TelemetryQueue;
+use crate::tenants::{TenantConnection, TenantState, Tenants};
 use crate::throttle::Throttle;
 
 /// Limits on client connections and requests.
@@ -115,6 +119,14 @@ pub trait Loggers: Send + Sync + 'static {
 pub trait LinkApi: Send + Sync + 'static {
     /// Returns the status of all links.
     fn describe(&self) -> BoxFuture<'_, Vec<u8>>;
+    /// Like [`Self::describe`], but a tenant other than the default one gets only the links into it.
+    #[doc(hidden)]
+    fn describe_in<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Vec<u8>> {
+        match namespace {
+            "" => self.describe(),
+            _ => Box::pin(async { b"[]".to_vec() }),
+        }
+    }
     /// Carries out an operator's request, or returns why it is refused.
     fn change<'a>(
         &'a self,
@@ -188,6 +200,9 @@ pub struct Context {
     pub request_memory: RequestMemory,
     /// The fetch sessions.
     pub sessions: FetchSessionCache,
+    /// The tenants' shares of this broker.
+    #[doc(hidden)]
+    pub tenants: Tenants,
     /// The health of all partitions.
     pub health: ScanCache<ClusterHealth>,
     /// The recent lag of the groups that this broker coordinates.
@@ -216,6 +231,89 @@ impl Context {
                 .into_uuid()
                 .into_bytes(),
         )
+    }
+
+    /// Returns the password of a user, whose name selects the tenant.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn credential(&self, user: &str, hash: ScramHash) -> Option<Credential> {
+        self.controller.read(|it| {
+            let (access, user) = match it.tenants().select(user) {
+                Selection::Default => (it.access(), user),
+                Selection::Tenant(tenant) => (&tenant.access, user.rsplit_once('@')?.0),
+                Selection::Deleted => return None,
+            };
+            access.users.get(user)?.get(&hash).cloned()
+        })
+    }
+
+    /// Puts a newly authenticated principal into the tenant that its name selects.
+    ///
+    /// # Errors
+    /// Fails if that tenant has been deleted.
+    #[doc(hidden)]
+    pub fn select_tenant(&self, principal: Principal) -> Result<Principal, &'static str> {
+        self.controller
+            .read(|it| match it.tenants().select(principal.user()) {
+                Selection::Default => Ok(principal),
+                Selection::Tenant(tenant) => Ok(principal.in_tenant(&tenant.settings.namespace)),
+                Selection::Deleted => Err("the user's tenant has been deleted"),
+            })
+    }
+
+    /// Returns whether the topic is compacted, by its own config or by default.
+    pub(crate) fn is_compacted(&self, metadata: &ClusterMetadata, topic: TopicId) -> bool {
+        let policy = |it: &ottla_state::metadata::Topic| {
+            let definition = topic_config::find("cleanup.policy").expect("the config exists");
+            let policy =
+                topic_config::effective(definition, &it.configs, self.broker_values(metadata));
+            topic_config::parts(policy.value).any(|it| it == "compact")
+        };
+        metadata.topic_by_id(topic).is_some_and(policy)
+    }
+
+    /// Returns why a view serves no records.
+    pub(crate) fn why_disabled(&self, metadata: &ClusterMetadata, view: &View) -> Option<String> {
+        metadata.why_disabled(view, self.is_compacted(metadata, view.source))
+    }
+
+    pub(crate) fn tenant_state(&self, namespace: &str) -> Arc<TenantState> {
+        self.tenants
+            .get_or_create(namespace, || self.random.lock().random())
+    }
+
+    /// Follows the deletions of tenants and views, at most once a second. It never returns.
+    pub(crate) async fn follow_deletions(&self) {
+        let (controller, mut applied) = (&self.controller, self.controller.decided());
+        while applied.changed().await.is_ok() {
+            let has_views = self.tenants.views.forget_deleted(|id| {
+                controller.read(|it| it.tenants().views().by_id(id).is_some())
+            });
+            if self
+                .tenants
+                .forget_deleted(|name| controller.read(|it| it.tenants().get(name).is_some()))
+                || has_views
+            {
+                tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Counts a connection against the limit of its principal's tenant, unless that is the default one.
+    pub(crate) fn connect_tenant(
+        &self,
+        principal: &Principal,
+    ) -> Result<Option<TenantConnection>, String> {
+        let namespace = principal.namespace();
+        if namespace.is_empty() {
+            return Ok(None);
+        }
+        let settings = self
+            .controller
+            .read(|it| Some(Arc::clone(&it.tenants().get(namespace)?.settings)));
+        let settings = settings.ok_or("The tenant has been deleted.")?;
+        TenantConnection::open(self.tenant_state(namespace), &settings).map(Some)
     }
 
     /// Returns a random starting position for replica placement.

@@ -8,7 +8,6 @@ use std::task;
 
 use bytes::Bytes;
 use ottla_protocol::api::ApiKey;
-use ottla_protocol::frame::decode_request;
 use ottla_protocol::header::{HeaderError, RequestHeader};
 use ottla_protocol::wire::Request;
 use tokio::sync::watch;
@@ -94,6 +93,9 @@ pub(super) async fn dispatch(
         return Box::pin(sign_in.handle(&call, body))
             .await
             .map(ReplySlot::Ready);
+    }
+    if call.tenant.is_none() && peer.session.tenant().is_some() {
+        return Err(ConnectionError::TenantDeleted);
     }
     if sign_in.is_revoked(context) {
         return Err(ConnectionError::SessionOver);
@@ -232,6 +234,8 @@ async fn handle(
         ApiKey::OttlaSchemaRegistry => run_handler(call, body, schema_registry::handle).await,
         ApiKey::OttlaStorage => run_handler(call, body, storage::handle).await,
         ApiKey::OttlaTable => run_handler(call, body, crate::handlers::table::handle).await,
+        ApiKey::OttlaTenant => run_handler(call, body, handlers::tenant::handle).await,
+        ApiKey::OttlaView => run_handler(call, body, handlers::view::handle).await,
         ApiKey::OttlaLink => run_handler(call, body, link::handle).await,
         ApiKey::OttlaBalance => run_handler(call, body, balance::handle).await,
         ApiKey::OttlaDescribeBroker => run_handler(call, body, admin::describe_broker).await,
@@ -257,7 +261,7 @@ async fn run_handler<R: Request>(
     // Box the future so that every connection's task does not permanently grow to the size of the
     // largest handler.
     let mut handling = Box::pin(async move {
-        let request = decode_request::<R>(body, call.version())?;
+        let request = call.decode::<R>(body)?;
         let response = handler(call, request).await;
         Ok(ReplySlot::Ready(call.respond(response)))
     });
@@ -265,7 +269,7 @@ async fn run_handler<R: Request>(
 }
 
 async fn run_api_versions(call: &Call, body: Bytes) -> Result<ReplySlot, ConnectionError> {
-    let request = decode_request(body, call.version())?;
+    let request = call.decode(body)?;
     let is_last = api_versions::expects_link_source(call, &request);
     Ok(ReplySlot::Ready(
         match call.respond(api_versions::handle(call, request).await) {

@@ -25,6 +25,7 @@ pub mod log_limiter;
 pub mod memory;
 mod misrouting;
 pub mod parsed_schemas;
+mod partition_size;
 pub mod reply;
 mod reply_queue;
 pub mod scan_cache;
@@ -34,9 +35,14 @@ mod stop;
 pub mod table_feature;
 pub mod tables;
 pub mod telemetry;
+mod tenant_names;
+mod tenant_usage;
+#[doc(hidden)]
+pub mod tenants;
 pub mod throttle;
 #[doc(hidden)]
 pub mod tunnel;
+mod views;
 
 use std::future::poll_fn;
 use std::io;
@@ -81,16 +87,19 @@ pub fn serve_all(
     sockets: Vec<Box<dyn Listener>>,
     mut stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
+    tenant_usage::serve(&context);
     Box::pin(async move {
         let mut last = 0;
         let stopping = Arc::new(ShutdownSignal::default());
         let mut connections = JoinSet::new();
+        let mut deletions = std::pin::pin!(context.follow_deletions());
         loop {
             let accepted;
             (last, accepted) = tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => break,
                 Some(_) = connections.join_next(), if !connections.is_empty() => continue,
+                () = &mut deletions => continue,
                 accepted = accept(&sockets, last + 1) => accepted,
             };
             let limit = context.connections_max();
@@ -196,7 +205,11 @@ async fn run_connection(
         Ok(()) | Err(ConnectionError::Idle) => tracing::debug!(%peer, "connection closed"),
         Err(ConnectionError::Io(error)) => tracing::debug!(%peer, %error, "connection lost"),
         // Log at info level, because a client crash also causes a truncated frame.
-        Err(error @ (ConnectionError::CutShort | ConnectionError::SessionOver)) => {
+        Err(
+            error @ (ConnectionError::CutShort
+            | ConnectionError::SessionOver
+            | ConnectionError::TenantDeleted),
+        ) => {
             tracing::info!(%peer, %error, "closed a connection")
         }
         Err(error) => tracing::warn!(%peer, %error, "closed a connection"),

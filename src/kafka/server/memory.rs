@@ -41,6 +41,18 @@ pub struct MemoryPermit {
     shared: Option<OwnedSemaphorePermit>,
     small: Option<OwnedSemaphorePermit>,
     beyond: Option<OwnedSemaphorePermit>,
+    /// The budget of the request's tenant, and the part of that which it holds.
+    tenant: Option<Box<(Arc<RequestMemory>, MemoryPermit)>>,
+}
+
+impl MemoryPermit {
+    /// Returns an empty permit that also draws on a tenant's budget.
+    pub(crate) fn within(budget: &Arc<RequestMemory>) -> Self {
+        Self {
+            tenant: Some(Box::new((Arc::clone(budget), Self::default()))),
+            ..Self::default()
+        }
+    }
 }
 
 /// The error returned when the broker is shutting down.
@@ -89,6 +101,21 @@ impl RequestMemory {
     /// # Errors
     /// Fails if the broker is shutting down.
     pub async fn grow(
+        &self,
+        held: &mut MemoryPermit,
+        bytes: usize,
+        whole: usize,
+    ) -> Result<(), Stopping> {
+        // The holder of the broker's overdraft waits for nothing, so some frame always makes progress.
+        if held.beyond.is_none()
+            && let Some((budget, part)) = held.tenant.as_deref_mut()
+        {
+            Box::pin(budget.take(part, bytes, whole)).await?;
+        }
+        self.take(held, bytes, whole).await
+    }
+
+    async fn take(
         &self,
         held: &mut MemoryPermit,
         bytes: usize,

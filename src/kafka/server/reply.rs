@@ -72,6 +72,9 @@ pub enum ConnectionError {
         "the SASL session expired: the token has expired or security.session_seconds has elapsed"
     )]
     SessionOver,
+    /// The client's tenant was deleted while it was connected.
+    #[error("the client's tenant has been deleted")]
+    TenantDeleted,
     /// The request header cannot be decoded.
     #[error(transparent)]
     Header(#[from] HeaderError),

@@ -20,12 +20,15 @@ use ottla_security::Principal;
 use ottla_security::audit::Event;
 use ottla_security::buckets::Bucket;
 use ottla_state::access::Quota;
+use ottla_state::metadata::ClusterMetadata;
+use ottla_state::tenants::{Limit, TenantSettings};
 use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::listener::OpenListener;
 use crate::misrouting::Misrouting;
 use crate::telemetry::ClientTelemetry;
+use crate::tenants::{TenantConnection, TenantState};
 
 /// The burst window: a client that was idle may use this much unused quota at once. Topics are
 /// created in bursts, so controller mutations use Kafka's longer window.
@@ -43,6 +46,12 @@ pub struct Session {
     pub listener: Arc<OpenListener>,
     /// The client's principal.
     pub principal: Principal,
+    /// `None` in the default tenant.
+    tenant: Option<TenantConnection>,
+    /// Whether the client is an operator's tool that wants listings to include all tenants.
+    pub(super) wants_all_tenants: AtomicBool,
+    /// The last group that was found to exist, or was admitted under the tenant's limit.
+    pub(super) admitted_group: Mutex<Option<Text>>,
     /// The cached quotas, with the controller state version and the client id that they were looked
     /// up for.
     known: Mutex<Option<(RaftIndex, Text, Quotas)>>,
@@ -69,11 +78,18 @@ pub struct Session {
 }
 
 impl Session {
-    pub(super) fn new(listener: Arc<OpenListener>, principal: Principal) -> Arc<Self> {
+    pub(super) fn new(
+        listener: Arc<OpenListener>,
+        principal: Principal,
+        tenant: Option<TenantConnection>,
+    ) -> Arc<Self> {
         let (known, muted_until, busy_nanos) = (Mutex::default(), Mutex::default(), 0.into());
         Arc::new(Self {
             listener,
             principal,
+            tenant,
+            wants_all_tenants: false.into(),
+            admitted_group: Mutex::default(),
             known,
             muted_until,
             is_muted: false.into(),
@@ -90,15 +106,33 @@ impl Session {
     }
 
     /// Returns the session that replaces this one once the client has authenticated.
-    pub(super) fn authenticated_as(&self, principal: Principal) -> Arc<Self> {
+    pub(super) fn authenticated_as(
+        &self,
+        principal: Principal,
+        tenant: Option<TenantConnection>,
+    ) -> Arc<Self> {
         let (session, telemetry) = (
-            Self::new(Arc::clone(&self.listener), principal),
+            Self::new(Arc::clone(&self.listener), principal, tenant),
             self.telemetry.lock().clone(),
         );
         *session.telemetry.lock() = telemetry;
         let is_librdkafka = self.is_librdkafka.load(Relaxed);
         session.is_librdkafka.store(is_librdkafka, Relaxed);
         session
+            .wants_all_tenants
+            .store(self.wants_all_tenants.load(Relaxed), Relaxed);
+        session
+    }
+
+    /// Returns the tenant's share of the broker, or `None` in the default tenant.
+    pub(super) fn tenant(&self) -> Option<&Arc<TenantState>> {
+        self.tenant.as_ref().map(|it| &it.0)
+    }
+
+    /// Returns the version of the metadata, unless no quota can apply to this session.
+    pub(super) fn quota_version(&self, metadata: &ClusterMetadata) -> Option<RaftIndex> {
+        (self.tenant.is_some() || !metadata.access().quotas.0.is_empty())
+            .then(|| metadata.version())
     }
 
     /// Returns the leader id and epoch for a rejected request, and records the rejection.
@@ -138,34 +172,54 @@ impl Session {
             return Arc::clone(quotas);
         }
 
-        let user = self.principal.user();
+        let (namespace, user) = (self.principal.namespace(), self.principal.local_user());
         let kinds = [
             Quota::ProducedBytes,
             Quota::FetchedBytes,
             Quota::RequestTime,
             Quota::Mutations,
         ];
-        let limits = context
-            .controller
-            .read(|it| kinds.map(|quota| it.access().quotas.of_client(quota, user, client_id)));
+        let (limits, shared) = context.controller.read(|it| {
+            let (quotas, tenant) = (&it.access_in(namespace).quotas, it.tenants().get(namespace));
+            (
+                kinds.map(|quota| quotas.of_client(quota, user, client_id)),
+                kinds.map(|quota| rate_of(&tenant?.settings, quota)),
+            )
+        });
+        let burst = |quota| {
+            if quota == Quota::Mutations {
+                MUTATIONS_BURST
+            } else {
+                BURST
+            }
+        };
+        let shared = kinds.into_iter().zip(shared).filter_map(|(quota, rate)| {
+            Some((
+                quota,
+                context
+                    .security
+                    .quotas
+                    .of((namespace, quota), rate?, burst(quota)),
+            ))
+        });
         let buckets = kinds.into_iter().zip(limits).filter_map(|(quota, limit)| {
             let limit = limit?;
             let key = (
                 quota,
+                namespace,
                 limit.is_per_user.then_some(user),
                 limit.is_per_client_id.then_some(client_id),
             );
-            let burst = if quota == Quota::Mutations {
-                MUTATIONS_BURST
-            } else {
-                BURST
-            };
+
             Some((
                 quota,
-                context.security.quotas.of(key, limit.rate.get(), burst),
+                context
+                    .security
+                    .quotas
+                    .of(key, limit.rate.get(), burst(quota)),
             ))
         });
-        let quotas: Quotas = buckets.collect();
+        let quotas: Quotas = buckets.chain(shared).collect();
 
         self.is_timed.store(
             quotas.iter().any(|(quota, _)| *quota == Quota::RequestTime),
@@ -197,9 +251,7 @@ impl Session {
             return;
         }
 
-        let version = context
-            .controller
-            .read(|it| (!it.access().quotas.0.is_empty()).then(|| it.version()));
+        let version = context.controller.read(|it| self.quota_version(it));
         let Some(version) = version else { return };
         let client_id = RequestHeader::decode(Bytes::copy_from_slice(front))
             .ok()
@@ -233,15 +285,15 @@ impl Session {
             .take()
             .map(|(_, _, quotas)| quotas)
             .unwrap_or_default();
-        if let Some((_, bucket)) = quotas
+        let percent = 100.0 * self.take_busy().as_secs_f64();
+        for (_, bucket) in quotas
             .iter()
-            .find(|(quota, _)| *quota == Quota::RequestTime)
+            .filter(|(quota, _)| *quota == Quota::RequestTime)
         {
-            context.security.quotas.take(
-                *bucket,
-                100.0 * self.take_busy().as_secs_f64(),
-                Instant::now(),
-            );
+            context
+                .security
+                .quotas
+                .take(*bucket, percent, Instant::now());
         }
     }
 
@@ -292,4 +344,17 @@ impl Session {
     pub(super) fn take_busy(&self) -> Duration {
         Duration::from_nanos(self.busy_nanos.swap(0, Relaxed))
     }
+}
+
+/// Returns the rate that all clients of a tenant share on a broker.
+fn rate_of(tenant: &TenantSettings, quota: Quota) -> Option<f64> {
+    let rate = match quota {
+        Quota::ProducedBytes => tenant.limit(Limit::ProduceRate),
+        Quota::FetchedBytes => tenant.limit(Limit::FetchRate),
+        Quota::RequestTime => tenant.limit(Limit::RequestPercentage),
+        // One burst creates all partitions, but a loop that creates and deletes them is slowed.
+        Quota::Mutations => tenant.limit(Limit::Partitions).map(|it| (it / 10).max(10)),
+        Quota::Connections => None,
+    };
+    rate.map(|it| it as f64)
 }

@@ -34,7 +34,7 @@ pub fn serve(context: Arc<Context>, connection: Connection) -> BoxFuture<'static
         principal.is_super = true;
         let admitted = AdmittedConnection {
             connection,
-            session: Session::new(Arc::new(listener), principal),
+            session: Session::new(Arc::new(listener), principal, None),
             sign_in: SaslState::default(),
         };
         // The connection ends with the inter-broker port.

@@ -27,7 +27,7 @@ use ottla_raft::transport::link::Link;
 use ottla_raft::{AppliedState, Command, Group, Node, Observer, ProposeError};
 use ottla_replica::watermarks::Watermarks;
 use ottla_rpc::{ChangeOutcome, calls};
-use ottla_state::access::{Client, Operation, ResourceType};
+use ottla_state::access::{Client, Operation};
 use ottla_state::group_config::GroupConfig;
 use ottla_state::groups::{AclIdentity, TopicInfo, Topics};
 use ottla_state::metadata::balance::BalancerInputs;
@@ -301,6 +301,27 @@ impl ControllerHandle {
     #[must_use]
     pub fn topic_id(&self, name: &str) -> Option<TopicId> {
         self.read(|controller| controller.topic(name).map(|topic| topic.id))
+    }
+
+    /// Returns the id of the topic or view with this name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn readable_id(&self, name: &str) -> Option<TopicId> {
+        self.read(|it| Some(it.readable(name)?.id))
+    }
+
+    /// Returns the id of the topic that has the records of the topic or view with this name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn source_id(&self, name: &str) -> Option<TopicId> {
+        self.read(|it| Some(it.readable(name)?.source.id))
+    }
+
+    /// Returns the source of the view with this id. Any other id is returned as it is.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn source_of(&self, id: TopicId) -> TopicId {
+        self.read(|it| it.tenants().views().by_id(id).map_or(id, |it| it.source))
     }
 
     /// Looks up a topic's name by id.
@@ -801,9 +822,9 @@ impl Topics for ControllerHandle {
 
     fn find(&self, name: &str) -> Option<TopicInfo> {
         self.read(|controller| {
-            let topic = controller.topic(name)?;
-            let partitions =
-                i32::try_from(topic.partitions.len()).expect("partitions are numbered in 32 bits");
+            let topic = controller.readable(name)?;
+            let partitions = i32::try_from(topic.source.partitions.len())
+                .expect("partitions are numbered in 32 bits");
             Some(TopicInfo {
                 id: topic.id,
                 partitions,
@@ -812,10 +833,14 @@ impl Topics for ControllerHandle {
     }
 
     fn name(&self, id: TopicId) -> Option<Text> {
-        self.read(|controller| {
-            controller
-                .topic_by_id(id)
-                .map(|topic| topic.name.as_str().into())
+        self.read(|controller| Some(controller.readable_by_id(id)?.name.into()))
+    }
+
+    fn names_in(&self, namespace: &str) -> Vec<Text> {
+        self.read(|it| {
+            it.readables_in(namespace, "")
+                .map(|it| it.name.into())
+                .collect()
         })
     }
 
@@ -833,13 +858,7 @@ impl Topics for ControllerHandle {
             principal: &from.principal,
             address: from.address,
         };
-        self.read(|controller| {
-            let access = controller.access();
-            access.is_enforced
-                && !access
-                    .acls
-                    .allows(client, Operation::Describe, ResourceType::Topic, name)
-        })
+        self.read(|controller| !controller.allows_on_topic(client, Operation::Describe, name))
     }
 
     fn group_config(&self, group: &Text) -> Arc<GroupConfig> {

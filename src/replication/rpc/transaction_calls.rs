@@ -121,7 +121,7 @@ pub(super) async fn serve_join(
 ) -> Result<proto::JoinTransactionReply, Status> {
     let mut partitions = Partitions::default();
     for topic in &request.topics {
-        if topic.name.len() > NAME_BYTES_MAX {
+        if ottla_base::namespace::local(&topic.name).len() > NAME_BYTES_MAX {
             return Err(Status::invalid_argument("the topic name is too long"));
         }
         ids(&topic.partitions)?

@@ -1,10 +1,12 @@
 //! Decodes the keys and values of one scan with the registry's schemas.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use ottla_admin_client::registry::Registry;
 use ottla_admin_client::serdes::{Decoded, MemoryBudget, Part, SchemaCache};
 use ottla_protocol::record::Record;
+use ottla_schema::Schema;
 use ottla_schema::Warnings;
 use ottla_schema::framing::SchemaRef;
 
@@ -38,6 +40,16 @@ impl RecordDecoder {
             requested: BTreeSet::new(),
             outage: None,
         }
+    }
+
+    /// Returns the schema that has decoded a part of the record.
+    pub(super) fn schema_of(
+        &self,
+        topic: &str,
+        record: &Record,
+        part: Part,
+    ) -> Option<Arc<Schema>> {
+        self.cache.schema_of(topic, record, part)
     }
 
     /// Returns `None` if the key or value names no schema.

@@ -35,6 +35,8 @@ const NAVIGATION: [(&str, &[Section]); 4] = [
         section("Queues", &["/queues", "/queue"], "M2 4v8M5 4v8M8 8h6M11.5 5.5L14 8l-2.5 2.5"),
         section("Schemas", &["/schemas", "/subject"], "M6 2Q4 2 4 4v2L2 8l2 2v2q0 2 2 2M10 2q2 0 2 2v2l2 2-2 2v2q0 2-2 2"),
         section("Tables", &["/tables"], "M2 3h12v10H2zM2 6.5h12M2 10h12M6 3v10"),
+section("Views", &["/views"], "M2 3h12L9.5 8.5V13l-3-1.5v-3z"),
+section("Tenants", &["/tenants"], "M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z"),
     ]),
     ("Operations", &[
         section("Partitions", &["/partitions"], "M2 3h12v10H2zM6 3v10M10 3v10"),

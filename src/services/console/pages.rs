@@ -23,6 +23,7 @@ pub(super) mod subject;
 pub(super) mod subjects;
 pub(super) mod tables;
 mod tabs;
+pub(super) mod tenants;
 pub(super) mod topic;
 mod topic_activity;
 pub(super) mod topics;

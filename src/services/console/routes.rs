@@ -7,7 +7,7 @@ use crate::confirmation::PlanResult;
 use crate::page_request::{PageRequest, PageResult};
 use crate::pages::{
     acls, backups, configs, group, groups, links, message, messages, overview, partitions, produce,
-    queue_create, queues, quotas, reset, slow, subject, subjects, tables, topic, topics,
+    queue_create, queues, quotas, reset, slow, subject, subjects, tables, tenants, topic, topics,
     transactions, users,
 };
 use ottla_http_server::guard::Access;
@@ -78,6 +78,8 @@ static PAGES: &[Route] = &[
     // A link's problems name the source's addresses, users and ACLs.
     route!("/links", links::show),
     route!("/tables", tables::show),
+    route!("/tenants", tenants::show),
+    route!("/views", tenants::show_views),
     route!("/messages", messages::show),
     route!("/message", message::show),
     route!("/message/value", message::download),

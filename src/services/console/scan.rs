@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_admin_client::record_filter::RecordFilter;
@@ -12,6 +13,7 @@ use ottla_client::Client;
 use ottla_client::reader::{FetchOptions, PartitionReader, fetch};
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::record::Record;
+use ottla_schema::Schema;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -39,6 +41,7 @@ pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
 struct Decodings {
     key: Option<Decoding<String>>,
     value: Option<Decoding<String>>,
+    schemas: [Option<Arc<Schema>>; 2],
 }
 
 /// The filter of a search form.
@@ -63,7 +66,9 @@ impl Filter {
     fn matches(&self, record: &Record, decodings: &Decodings) -> bool {
         let [key_json, value_json] = [&decodings.key, &decodings.value]
             .map(|it| it.as_ref().and_then(|it| it.json.as_deref().ok()));
-        self.0.matches(record, key_json, value_json)
+        let schemas = decodings.schemas.each_ref().map(Option::as_deref);
+        self.0
+            .matches_with_schemas(record, [key_json, value_json], schemas)
     }
 }
 
@@ -154,6 +159,10 @@ impl Scan {
     pub(super) fn unseen_fields(&self) -> Vec<&str> {
         let filter = Some(&self.options.filter.0).filter(|_| self.seen > 0);
         filter.map(RecordFilter::unseen_fields).unwrap_or_default()
+    }
+
+    pub(super) fn type_mismatches(&self) -> Vec<String> {
+        self.options.filter.0.type_mismatches()
     }
 
     pub(super) async fn run(
@@ -254,6 +263,7 @@ impl Scan {
                 .decoder
                 .decode(client, topic, record, Part::Value, is_exact)
                 .await,
+            schemas: [Part::Key, Part::Value].map(|it| self.decoder.schema_of(topic, record, it)),
         }
     }
 

@@ -64,6 +64,12 @@ impl Session {
         }
     }
 
+    /// Returns the end of the user's name, which is the same for all users of a tenant.
+    fn domain(&self) -> &str {
+        let user = self.login.as_ref().and_then(|it| it.user.rsplit_once('@'));
+        user.map_or("", |it| it.1)
+    }
+
     /// Closes the cached clients that have expired.
     pub(super) fn sweep(&self) {
         self.idle
@@ -98,9 +104,15 @@ impl Sessions {
             .count()
             >= SESSIONS_PER_USER_MAX;
         if has_too_many || all.len() >= SESSIONS_MAX {
-            let among = all
-                .iter()
-                .filter(|(_, other)| !has_too_many || other.user() == session.user());
+            // The tenant with the most sessions gives one up, so that none can sign the others out.
+            let mut counts = BTreeMap::<_, usize>::new();
+            all.values()
+                .for_each(|it| *counts.entry(it.domain()).or_default() += 1);
+            let largest = counts.into_iter().max_by_key(|it| it.1).map(|it| it.0);
+            let among = all.iter().filter(|(_, other)| match has_too_many {
+                true => other.user() == session.user(),
+                false => Some(other.domain()) == largest,
+            });
             let oldest = among
                 .min_by_key(|(_, other)| other.began)
                 .map(|(cookie, _)| cookie.clone());

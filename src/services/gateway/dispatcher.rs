@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use ottla_http_server::auth::{AuthError, Authenticator, Authorization};
 use ottla_http_server::body::BodyLimits;
 use ottla_http_server::guard::{self, Access};
+use ottla_http_server::shares::Shares;
 use ottla_http_server::site::Site;
 use ottla_http_server::target::Target;
 use ottla_http_server::{Handler, Peer};
@@ -26,6 +27,8 @@ pub(crate) struct Dispatcher {
     site: Arc<Site>,
     authenticator: Authenticator,
     limits: Arc<BodyLimits>,
+    requests: Arc<Shares>,
+    body_bytes: Arc<Shares>,
     table_namespace: Arc<str>,
     pub(crate) pool: Arc<Pool>,
 }
@@ -83,6 +86,8 @@ impl Dispatcher {
             site,
             authenticator: Authenticator::new("gateway"),
             limits: BodyLimits::new(BODY_BYTES_MAX, BUDGET_BYTES).into(),
+            requests: Shares::of(crate::pool::clients_max()),
+            body_bytes: Shares::of(BUDGET_BYTES),
         }
     }
 
@@ -129,6 +134,17 @@ impl Dispatcher {
         } else {
             axum::body::Body::empty()
         };
+        let namespace = caller.as_ref().map_or("", |it| &it.namespace);
+        let shares = self
+            .requests
+            .take(namespace, 1)
+            .zip(self.body_bytes.take_for(namespace, &body, BODY_BYTES_MAX));
+        let _shares = shares.ok_or_else(|| {
+            ApiError::new(
+                UNAVAILABLE,
+                "The tenant has too many requests in progress. Try again.",
+            )
+        })?;
         let (body, _reservation) = self.limits.read(&head.headers, body).await?;
         let request = Request {
             pool: Arc::clone(&self.pool),
@@ -155,9 +171,10 @@ impl Dispatcher {
         if self.site.closed.is_none() {
             return Ok(None);
         }
-        let credentials = Authorization::of(headers).map_err(unauthorized)?;
-        if let Some(credentials) = &credentials {
-            self.authenticator
+        let mut credentials = Authorization::of(headers).map_err(unauthorized)?;
+        if let Some(credentials) = &mut credentials {
+            let principal = self
+                .authenticator
                 .verify(&self.context, peer.address, credentials)
                 .await
                 .map_err(|error| match error {
@@ -166,6 +183,7 @@ impl Dispatcher {
                         ApiError::new(UNAVAILABLE, error.to_string())
                     }
                 })?;
+            credentials.namespace = principal.namespace().to_owned();
         }
         Ok(credentials)
     }

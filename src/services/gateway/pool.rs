@@ -13,6 +13,7 @@ use ottla_client::{Client, ClientError, Login};
 use ottla_config::Mechanism;
 use ottla_http_server::auth::Authorization;
 use ottla_http_server::port::connections_max;
+use ottla_http_server::shares::{Share, Shares};
 use ottla_http_server::site::Site;
 use ottla_net::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -30,6 +31,12 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 type CallerKey = Option<[u8; 32]>;
 /// The caller, the type of client, and the topic or group that it is for.
 type Key = (CallerKey, TypeId, String);
+/// A place among the gateway's streams, long polls and workers, and among those of a tenant.
+pub(crate) type LongUse = (OwnedSemaphorePermit, Share);
+
+pub(crate) fn clients_max() -> usize {
+    connections_max() / 4
+}
 
 /// A client that the pool can keep.
 pub(crate) trait Pooled: Any + Send {
@@ -43,7 +50,7 @@ struct Idle {
     client: Box<dyn Pooled>,
     permit: OwnedSemaphorePermit,
     schemas: Arc<SchemaCache>,
-    pin: Option<Arc<OwnedSemaphorePermit>>,
+    pin: Option<Arc<LongUse>>,
     expires: Instant,
 }
 
@@ -52,6 +59,7 @@ pub(crate) struct Pool {
     permits: Arc<Semaphore>,
     /// The clients that may be tied up for long, so that others remain for short requests.
     long_uses: Arc<Semaphore>,
+    long_shares: Arc<Shares>,
     idle: Mutex<BTreeMap<Key, Vec<Idle>>>,
     schemas: Mutex<BTreeMap<CallerKey, Weak<SchemaCache>>>,
 }
@@ -63,8 +71,9 @@ pub(crate) struct Lease<T> {
     key: Key,
     permit: OwnedSemaphorePermit,
     /// While this is set, the client is neither evicted nor expired.
-    pub(crate) pin: Option<Arc<OwnedSemaphorePermit>>,
+    pub(crate) pin: Option<Arc<LongUse>>,
     pool: Arc<Pool>,
+    namespace: String,
     /// The caller's schemas.
     pub(crate) schemas: Arc<SchemaCache>,
 }
@@ -85,14 +94,13 @@ impl<T> DerefMut for Lease<T> {
 
 impl<T: Pooled> Lease<T> {
     /// Returns a permit to tie up this client for long, which is the one of its pin if it has one.
-    pub(crate) fn begin_long_use(&self) -> ApiResult<Arc<OwnedSemaphorePermit>> {
+    pub(crate) fn begin_long_use(&self) -> ApiResult<Arc<LongUse>> {
         let acquire = || {
-            Some(
-                Arc::clone(&self.pool.long_uses)
-                    .try_acquire_owned()
-                    .ok()?
-                    .into(),
-            )
+            let share = self.pool.long_shares.take(&self.namespace, 1)?;
+            Some(Arc::new((
+                Arc::clone(&self.pool.long_uses).try_acquire_owned().ok()?,
+                share,
+            )))
         };
         let why = "The gateway has too many streams, long polls and queue workers. Try again, or try another broker.";
         self.pin
@@ -123,7 +131,8 @@ impl Pool {
         Arc::new(Self {
             site,
             // A client has a connection to each broker that it uses.
-            permits: Semaphore::new(connections_max() / 4).into(),
+            permits: Semaphore::new(clients_max()).into(),
+            long_shares: Shares::of(connections_max() * 3 / 16),
             long_uses: Semaphore::new(connections_max() * 3 / 16).into(),
             idle: Mutex::default(),
             schemas: Mutex::default(),
@@ -146,7 +155,10 @@ impl Pool {
             TypeId::of::<T>(),
             purpose.to_owned(),
         );
-        let pool = Arc::clone(self);
+        let (pool, namespace) = (
+            Arc::clone(self),
+            caller.map(|it| it.namespace.clone()).unwrap_or_default(),
+        );
         // The most recent client is reused, so that surplus ones expire.
         let idle = self.idle.lock().get_mut(&key).and_then(Vec::pop);
         if let Some(Idle {
@@ -166,6 +178,7 @@ impl Pool {
                 permit,
                 pin,
                 pool,
+                namespace,
                 schemas,
             });
         }
@@ -193,6 +206,7 @@ impl Pool {
             permit,
             pin: None,
             pool,
+            namespace,
             schemas,
         })
     }

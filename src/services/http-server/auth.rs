@@ -37,6 +37,9 @@ pub struct Authorization {
     pub secret: String,
     /// A hash that identifies these credentials.
     pub digest: [u8; 32],
+    /// The namespace of the caller's tenant, once the credentials have been verified.
+    #[doc(hidden)]
+    pub namespace: String,
 }
 
 impl Authorization {
@@ -70,6 +73,7 @@ impl Authorization {
             user,
             secret,
             digest,
+            namespace: String::new(),
         }))
     }
 }
@@ -247,11 +251,7 @@ async fn exchange(
         return Err(AuthenticationFailure::new(why).into());
     }
 
-    let stored = |user: &str, hash: ScramHash| {
-        context
-            .controller
-            .read(|it| it.access().users.get(user)?.get(&hash).cloned())
-    };
+    let stored = |user: &str, hash: ScramHash| context.credential(user, hash);
     let setting = ExchangeContext {
         security: &context.security,
         stored: &stored,
@@ -262,7 +262,12 @@ async fn exchange(
         .advance(setting, &|_| None, message.as_bytes())
         .await?
     {
-        ExchangeStep::Done(_, login) => Ok(login),
+        ExchangeStep::Done(_, login) => Ok(Login {
+            principal: context
+                .select_tenant(login.principal)
+                .map_err(AuthenticationFailure::new)?,
+            ..login
+        }),
         ExchangeStep::Challenge(_, exchange) => Err(AuthenticationFailure::new(
             exchange
                 .refusal()

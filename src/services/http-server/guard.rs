@@ -8,19 +8,9 @@ use std::net::IpAddr;
 
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, header};
+use ottla_net::PROXY_HEADERS;
 
 use crate::site::Site;
-
-/// Headers that indicate a proxy. A proxy may connect from this machine on behalf of remote users.
-const PROXY_HEADERS: [&str; 7] = [
-    "forwarded",
-    "via",
-    "x-forwarded-for",
-    "x-forwarded-host",
-    "x-forwarded-prefix",
-    "x-forwarded-proto",
-    "x-real-ip",
-];
 
 /// The access level that the console or the gateway grants to a user. The brokers' ACLs apply in addition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

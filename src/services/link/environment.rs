@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla_admin_client::links::Patterns;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{PartitionId, PartitionIndex, ProducerId, TopicId};
+use ottla_base::namespace::local;
 use ottla_base::sync::Mutex;
 use ottla_client::{Client, RemoteCluster};
 use ottla_net::Network;
@@ -48,7 +49,7 @@ impl MirroredTopic {
         );
         Some(Self {
             id,
-            name: topic.name.clone(),
+            name: local(&topic.name).to_owned(),
             partitions: topic.partitions.len(),
             mirror,
         })
@@ -60,7 +61,7 @@ impl MirroredTopic {
         let mirror = metadata.links().mirror(topic.id);
         Some(Self {
             id: topic.id,
-            name: name.to_owned(),
+            name: local(name).to_owned(),
             partitions: topic.partitions.len(),
             mirror: mirror.cloned().unwrap_or_default(),
         })

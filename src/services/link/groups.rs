@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_base::ids::{Offset, PartitionId, PartitionIndex, Timestamp};
+use ottla_base::namespace::{local, namespace_of};
 use ottla_coordinator::GroupRound;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::value::Text;
@@ -11,6 +12,7 @@ use ottla_rpc::queue_calls::QueueAction;
 use ottla_state::groups::record::{
     CommittedOffset, Key, Record, SYNCED_EPOCH, decode_key, offset_key,
 };
+use ottla_state::links::Link;
 use ottla_state::metadata::CoordinatorKind;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -84,6 +86,7 @@ fn is_synced(value: &[u8]) -> bool {
 /// Returns the group, topic, partition and value of each offset at one coordinator.
 pub(crate) async fn list(
     environment: &Environment,
+    link: &Link,
     partition: i32,
     only_synced: bool,
 ) -> Result<Vec<(String, String, i32, i64)>> {
@@ -95,6 +98,7 @@ pub(crate) async fn list(
         .ok_or_else(failed)?;
     let (mut all, mut after) = (Vec::new(), None::<Vec<u8>>);
     loop {
+        let namespace = link.namespace.clone();
         let scan = environment.context.coordinators.inspect(id, move |round| {
             let (mut found, mut last) = (Vec::new(), None);
             for (key, value) in round
@@ -105,10 +109,11 @@ pub(crate) async fn list(
                 if let Ok(Key::Offset(it)) = decode_key(key)
                     && let Ok(value) = CommittedOffset::decode(value)
                     && (value.is_synced() || !only_synced)
+                    && namespace_of(&it.group) == namespace
                 {
                     found.push((
-                        it.group.to_string(),
-                        it.topic.to_string(),
+                        local(&it.group).to_owned(),
+                        local(&it.topic).to_owned(),
                         it.partition,
                         value.offset.0,
                     ));
@@ -128,6 +133,24 @@ pub(crate) async fn list(
 
 /// Returns the topics that were left out, because the group is in use here.
 pub(crate) async fn commit(
+    environment: &Environment,
+    link: &Link,
+    mut synced: GroupOffsets,
+    dry_run: bool,
+) -> Result<Vec<String>> {
+    for name in synced
+        .offsets
+        .iter_mut()
+        .map(|it| &mut it.topic)
+        .chain([&mut synced.group])
+    {
+        *name = link.stored(name).into_owned();
+    }
+    let skipped = commit_stored(environment, synced, dry_run).await?;
+    Ok(skipped.iter().map(|it| local(it).to_owned()).collect())
+}
+
+async fn commit_stored(
     environment: &Environment,
     synced: GroupOffsets,
     dry_run: bool,

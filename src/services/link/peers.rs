@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::environment::Environment;
+use crate::environment::find_link;
 use crate::error::{Error, Result};
 use crate::groups::{self, GroupOffsets};
 use crate::handover::{self, PartitionStep};
@@ -113,6 +114,7 @@ async fn respond(environment: &Environment, json: &[u8]) -> Result<Value> {
     {
         return Err(Error::unavailable("its metadata is behind"));
     }
+    let stored = || environment.read(|it| find_link(it, &link).cloned());
     Ok(match request {
         PeerRequest::Report => json!(report::of(environment, &link)),
         PeerRequest::Probe => json!(probe(environment, link).await?),
@@ -120,11 +122,12 @@ async fn respond(environment: &Environment, json: &[u8]) -> Result<Value> {
             partition,
             only_synced,
         } => {
-            json!(groups::list(environment, partition, only_synced).await?)
+            json!(groups::list(environment, &stored()?, partition, only_synced).await?)
         }
         PeerRequest::Steps(steps) => json!(handover::run(environment, &link, steps).await),
         PeerRequest::Offsets { groups, dry_run } => {
-            let commit = |it| groups::commit(environment, it, dry_run);
+            let link = stored()?;
+            let commit = |it| groups::commit(environment, &link, it, dry_run);
             let outcomes = join_all(groups.into_iter().map(commit)).await;
             json!(outcomes.into_iter().collect::<Result<Vec<_>>>()?)
         }

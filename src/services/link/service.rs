@@ -155,9 +155,14 @@ async fn reconcile(
 
 impl LinkApi for Environment {
     fn describe(&self) -> BoxFuture<'_, Vec<u8>> {
-        Box::pin(async {
+        self.describe_in("")
+    }
+
+    fn describe_in<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Vec<u8>> {
+        Box::pin(async move {
             self.context.controller.catch_up().await;
-            let links: Vec<Link> = self.read(|it| it.links().iter().cloned().collect());
+            let mut links: Vec<Link> = self.read(|it| it.links().iter().cloned().collect());
+            links.retain(|it| namespace.is_empty() || it.namespace == namespace);
             let all = join_all(Vec::from_iter(links.iter().map(|it| status::of(self, it)))).await;
             serde_json::to_vec(&all).expect("all keys are strings")
         })

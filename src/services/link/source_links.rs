@@ -41,9 +41,9 @@ impl SourceLinks {
 
     /// Iterates over the source's links that lead back to this cluster.
     pub(crate) fn back_to(&self, environment: &Environment) -> impl Iterator<Item = &LinkStatus> {
-        self.0
-            .iter()
-            .filter(|it| it.source_cluster == environment.context.cluster_id)
+        self.0.iter().filter(|it| {
+            it.source_cluster == environment.context.cluster_id && it.settings.tenant.is_none()
+        })
     }
 
     /// Returns why the settings of `flag` are not synced. With a copy in each direction, a removed one

@@ -8,6 +8,7 @@ use ottla_admin_client::links::{
     LinkStatus, MirrorState, SyncStatus, UnmirroredState, UnmirroredTopic,
 };
 use ottla_base::ids::{PartitionId, TopicId};
+use ottla_base::namespace::local;
 use ottla_client::Client;
 use ottla_state::links::{
     Link, LinkChange, MirrorPhase, SourceChange, SourceRecords, SourceState, SourceTopic,
@@ -112,7 +113,7 @@ fn next_record(
 }
 
 fn mirrored_partitions(metadata: &ClusterMetadata, link: &str, name: &str) -> Option<usize> {
-    let topic = metadata.topic(name)?;
+    let topic = metadata.topic(&metadata.links().get(link)?.stored(name))?;
     let mirror = metadata.links().mirror(topic.id)?;
     (mirror.link == link && !mirror.is_placeholder).then_some(topic.partitions.len())
 }
@@ -248,7 +249,7 @@ pub(crate) fn is_orphan(environment: &Environment, topic: TopicId) -> bool {
     let is_orphan = |metadata: &ClusterMetadata| {
         let (mirror, name) = (
             metadata.links().mirror(topic)?,
-            &metadata.topic_by_id(topic)?.name,
+            local(&metadata.topic_by_id(topic)?.name),
         );
         let record = metadata
             .links()
@@ -273,7 +274,7 @@ pub(crate) fn is_added(environment: &Environment, id: PartitionId) -> bool {
     let initial = environment.read(|metadata| {
         let (link, name) = (
             &metadata.links().mirror(id.topic)?.link,
-            &metadata.topic_by_id(id.topic)?.name,
+            local(&metadata.topic_by_id(id.topic)?.name),
         );
         let record = metadata.links().source(link)?.topics.get(name)?;
         Some(record.initial_partitions).filter(|it| *it > 0)

@@ -52,6 +52,9 @@ pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
         source_cluster: link.source_cluster.clone(),
         is_paused: link.is_paused,
         settings: Settings {
+            tenant: Some(&link.namespace)
+                .filter(|it| !it.is_empty())
+                .map(|it| ottla_base::namespace::tenant_of(it).to_owned()),
             topics: Some(link.topics.clone()),
             exclude: Some(link.excluded.clone()),
             groups: Some(link.groups.clone()),

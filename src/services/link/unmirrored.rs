@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use ottla_admin_client::links::{LinkStatus, SyncStatus, UnmirroredTopic};
+use ottla_base::namespace::local;
 use ottla_state::links::Link;
 use ottla_state::metadata::ClusterMetadata;
 
@@ -76,7 +77,12 @@ pub(crate) fn local_warning(
     link: &Link,
     is_wanted: impl Fn(&str) -> bool,
 ) -> Option<String> {
-    let mut names = environment.read(|it| Vec::from_iter(it.topics().map(|it| it.name.clone())));
+    let mut names = environment.read(|it| {
+        Vec::from_iter(
+            it.topics_in(&link.namespace, "")
+                .map(|it| local(&it.name).to_owned()),
+        )
+    });
     names.retain(|it| is_wanted(it));
     let names = abridged(list(environment, link, names)?).join(", ");
     Some(format!(
@@ -96,7 +102,7 @@ fn list(environment: &Environment, link: &Link, mut names: Vec<String>) -> Optio
 
 fn is_mirror(metadata: &ClusterMetadata, link: &Link, name: &str) -> bool {
     metadata
-        .topic(name)
+        .topic(&link.stored(name))
         .and_then(|it| metadata.links().mirror(it.id))
         .is_some_and(|it| it.link == link.name)
 }

@@ -7,6 +7,7 @@ use ottla_security::audit::Event;
 use ottla_server::Context;
 use ottla_server::schemas::RegistryRequest;
 use ottla_state::access::{CLUSTER_NAME, Client, Operation, ResourceType};
+use ottla_state::metadata::ClusterMetadata;
 use ottla_state::schemas::names::split;
 use ottla_state::schemas::{Name, SchemaStore};
 
@@ -19,6 +20,8 @@ const SEARCH_MAX: usize = 100_000;
 pub(crate) struct Caller {
     pub(crate) context: Arc<Context>,
     pub(crate) request: RegistryRequest,
+    /// Whether the request runs on the store of a view that the caller may read.
+    pub(crate) reads_view: bool,
 }
 
 /// Returns the topic whose ACLs protect a subject, in whichever context.
@@ -32,20 +35,35 @@ fn topic_of(subject: &str) -> &str {
 
 impl Caller {
     fn is_restricted(&self) -> bool {
-        !self.request.principal.is_super
-            && self.context.controller.read(|it| it.access().is_enforced)
+        let principal = &self.request.principal;
+        let is_admin = |it: &ClusterMetadata| {
+            it.tenants()
+                .get(self.namespace())
+                .is_some_and(|it| it.settings.is_admin(principal.local_user()))
+        };
+        !self.reads_view
+            && !principal.is_super
+            && self
+                .context
+                .controller
+                .read(|it| it.access_in(self.namespace()).is_enforced && !is_admin(it))
     }
 
-    fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
+    pub(crate) fn namespace(&self) -> &str {
+        self.request.principal.namespace()
+    }
+
+    pub(crate) fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
         let client = Client {
-            principal: self.request.principal.name(),
+            principal: self.request.principal.local_name(),
             address: self.request.address.ip(),
         };
         !self.is_restricted()
-            || self
-                .context
-                .controller
-                .read(|it| it.access().acls.allows(client, operation, kind, name))
+            || self.context.controller.read(|it| {
+                it.access_in(self.namespace())
+                    .acls
+                    .allows(client, operation, kind, name)
+            })
     }
 
     /// Returns whether the caller may read a subject. Producers need that as much as consumers.
@@ -126,7 +144,7 @@ impl Caller {
     /// Returns the error for a schema that the caller may not read, without naming its subjects.
     pub(crate) fn deny_schema(&self, schema: &str) -> ApiError {
         self.record_denial(Operation::Read, "Schema", schema);
-        let principal = self.request.principal.name();
+        let principal = self.request.principal.local_name();
         ApiError::new(
             FORBIDDEN,
             format!(
@@ -146,7 +164,7 @@ impl Caller {
             return Ok(());
         }
         self.record_denial(operation, kind.name(), name);
-        let principal = self.request.principal.name();
+        let principal = self.request.principal.local_name();
         Err(ApiError::new(
             FORBIDDEN,
             format!("{principal} needs {operation} on {kind} '{name}'."),

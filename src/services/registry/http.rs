@@ -9,6 +9,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use ottla_http_server::auth::{AuthError, Authenticator, Authorization, CHALLENGE};
 use ottla_http_server::body::{BodyLimits, media_type};
+use ottla_http_server::shares::Shares;
 use ottla_http_server::site::Site;
 use ottla_http_server::{Handler, Peer, guard};
 use ottla_net::BoxFuture;
@@ -38,6 +39,7 @@ pub(crate) struct RegistryPort {
     site: Site,
     authenticator: Authenticator,
     limits: BodyLimits,
+    shares: Arc<Shares>,
 }
 
 impl Handler for RegistryPort {
@@ -109,6 +111,7 @@ impl RegistryPort {
             site,
             authenticator: Authenticator::new(LISTENER),
             limits: BodyLimits::new(BODY_BYTES_MAX, BUDGET_BYTES),
+            shares: Shares::of(BUDGET_BYTES),
         }
     }
 
@@ -124,6 +127,15 @@ impl RegistryPort {
         }
         let principal = self.authenticate(peer, &head.headers, is_direct).await?;
 
+        let share = self
+            .shares
+            .take_for(principal.namespace(), &body, BODY_BYTES_MAX);
+        let _share = share.ok_or_else(|| {
+            ApiError::new(
+                UNAVAILABLE,
+                "The tenant has too many requests in progress. Try again.",
+            )
+        })?;
         let (body, mut reservation) = self
             .limits
             .read(&head.headers, body)
@@ -206,7 +218,10 @@ impl RegistryPort {
                 });
         }
         if let Some(principal) = &peer.principal {
-            return Ok(principal.clone());
+            return self
+                .context
+                .select_tenant(principal.clone())
+                .map_err(unauthorized);
         }
         match &site.open {
             Some(open) if is_direct || open.is_public || site.config.security.open => {

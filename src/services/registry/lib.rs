@@ -16,6 +16,7 @@ mod request;
 mod routes;
 mod service;
 mod settings;
+mod views;
 mod warnings;
 mod wire;
 

@@ -203,7 +203,16 @@ fn topic_context(request: &Request<'_>, hint: &str) -> Option<(String, bool)> {
         return None;
     }
     let controller = &request.caller.context.controller;
-    controller.read(|it| schema_context(&it.topic(topic)?.configs, part == "key"))
+    controller.read(|it| {
+        schema_context(
+            &it.topic(&ottla_base::namespace::qualify(
+                request.caller.namespace(),
+                topic,
+            ))?
+            .configs,
+            part == "key",
+        )
+    })
 }
 
 /// Finds a schema by id. The `subject` and `topicContext` parameters only select the context.

@@ -68,7 +68,7 @@ pub(crate) fn handle(
         ("GET", ["associations", "resources", ..]) => reply(&json!([])),
         ("GET", ["v1", "settings"]) => settings::list(request),
         ("GET", ["v1", "metadata", "id"]) => {
-            let clusters = json!({ "kafka-cluster": request.caller.context.cluster_id, "schema-registry-cluster": "ottla" });
+            let clusters = json!({ "kafka-cluster": ottla_base::namespace::cluster_id(request.caller.namespace(), &request.caller.context.cluster_id), "schema-registry-cluster": "ottla" });
             reply(&json!({ "scope": { "path": [], "clusters": clusters }, "id": "" }))
         }
         ("GET", ["v1", "metadata", "version"]) => {

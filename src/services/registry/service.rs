@@ -13,14 +13,17 @@ use ottla_server::schemas::{RegistryApi, RegistryRequest, WorkQueue};
 use ottla_state::metadata::{ClusterMetadata, Record};
 use ottla_state::schemas::names::{context_of, qualify};
 use ottla_state::schemas::{REGISTRY_BYTES_MAX, SchemaChange, SchemaStore, StoredSchema};
+use ottla_state::tenants::{Limit, TenantSettings, View};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::access::Caller;
+use crate::error::FORBIDDEN;
 use crate::error::{
     ApiError, ApiResult, INTERNAL, NOT_PERMITTED, TIMED_OUT, TOO_LARGE, UNAVAILABLE,
 };
 use crate::request::{Memo, Outcome, Request, is_context, split_target};
+use crate::views;
 use crate::warnings::Warnings;
 use crate::wire::to_json;
 use crate::{queries, registration, routes};
@@ -39,6 +42,8 @@ const MEMORY_WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// How long a lookup that can be answered locally waits for the controller.
 const HINT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The size of a tenant's registry, for each version that its limit allows.
+const BYTES_PER_VERSION: u64 = 16 << 10;
 
 pub(crate) struct Registry {
     /// The context owns the registry.
@@ -66,7 +71,7 @@ impl Job {
         self.caller
             .context
             .controller
-            .read(|it| Arc::clone(it.schemas()))
+            .read(|it| Arc::clone(it.schemas_in(self.caller.namespace())))
     }
 
     /// Returns whether a lookup by id needs no parsing, no search and no large copy, so that it can
@@ -262,6 +267,7 @@ impl Registry {
             caller: Caller {
                 context: self.context.upgrade().ok_or_else(unavailable)?,
                 request,
+                reads_view: false,
             },
             target,
             context,
@@ -271,6 +277,59 @@ impl Registry {
 
     async fn run(&self, request: RegistryRequest) -> ApiResult<String> {
         let job = Arc::new(self.job(request)?);
+        if let Some(view) = views::addressed(&job.caller, &job.context, &job.target)? {
+            return self.run_on_views(&job, vec![view]).await;
+        }
+        let outcome = self.run_on_store(Arc::clone(&job)).await;
+        let is_miss = outcome
+            .as_ref()
+            .is_err_and(|it| matches!(it.status(), 403 | 404));
+        if is_miss && let views @ [_, ..] = &views::candidates(&job.caller, &job.target)[..] {
+            let found = self.run_on_views(&job, views.to_vec()).await;
+            if found
+                .as_ref()
+                .map_or_else(|it| it.status() != 404, |_| true)
+            {
+                return found;
+            }
+        }
+        outcome
+    }
+
+    /// Answers a request that only reads from the schemas of those views that have what it asks for.
+    async fn run_on_views(&self, job: &Arc<Job>, views: Vec<Arc<View>>) -> ApiResult<String> {
+        if !job.caller.context.controller.catch_up_soon().await {
+            return Err(unavailable());
+        }
+        run_blocking(job, Some(&self.queries), move |job, memory| {
+            let caller = Caller {
+                context: Arc::clone(&job.caller.context),
+                request: job.caller.request.clone(),
+                reads_view: true,
+            };
+            let (store, context) = views::store_of(&caller, &views, &job.target)?;
+            let request = Request {
+                caller: &caller,
+                context: &context,
+                ..job.request(&store, memory)
+            };
+            match routes::handle(
+                &request,
+                &mut Memo::default(),
+                &caller.request.method,
+                &job.target.path(),
+            )? {
+                Outcome::Reply(body) => Ok(body),
+                Outcome::Change(..) => Err(ApiError::new(
+                    NOT_PERMITTED,
+                    "The schemas of a view are those of its source, and are read-only.",
+                )),
+            }
+        })
+        .await?
+    }
+
+    async fn run_on_store(&self, job: Arc<Job>) -> ApiResult<String> {
         if let Some(body) = self.look_up_locally(&job).await {
             return Ok(body);
         }
@@ -372,6 +431,17 @@ async fn commit(job: &Job, store: &SchemaStore, change: &SchemaChange) -> ApiRes
         );
         return Err(ApiError::new(TOO_LARGE, why));
     }
+    let namespace = job.caller.namespace();
+    if !namespace.is_empty() {
+        let tenant = job
+            .caller
+            .context
+            .controller
+            .read(|it| Some(Arc::clone(&it.tenants().get(namespace)?.settings)));
+        let tenant =
+            tenant.ok_or_else(|| ApiError::new(FORBIDDEN, "The tenant has been deleted."))?;
+        check_limits(&tenant, store, change).map_err(|why| ApiError::new(TOO_LARGE, why))?;
+    }
     let detail = match change {
         SchemaChange::Registered {
             subject, version, ..
@@ -399,8 +469,15 @@ async fn commit(job: &Job, store: &SchemaStore, change: &SchemaChange) -> ApiRes
         SchemaChange::DefaultPortsEnabled => String::new(),
     };
     let update = store.guarded(change.clone());
-    let decide = |it: &ClusterMetadata| match it.schemas().accepts(&update) {
-        true => Ok((vec![Record::Schema(update.clone())], ())),
+    // Changes of other subjects may have used up the tenant's limit meanwhile.
+    let fits = |it: &ClusterMetadata| {
+        it.tenants()
+            .get(namespace)
+            .is_none_or(|it| check_limits(&it.settings, &it.schemas, change).is_ok())
+    };
+    let decide = |it: &ClusterMetadata| match it.schemas_in(namespace).accepts(&update) && fits(it)
+    {
+        true => Ok((vec![Record::schema_in(namespace, update.clone())], ())),
         false => Err(()),
     };
     let mut audit = PendingAudit {
@@ -427,5 +504,24 @@ impl Drop for PendingAudit<'_> {
         self.detail
             .iter()
             .for_each(|detail| self.caller.audit_change(detail));
+    }
+}
+
+fn check_limits(
+    tenant: &TenantSettings,
+    store: &SchemaStore,
+    change: &SchemaChange,
+) -> Result<(), String> {
+    if let SchemaChange::Registered { .. } = change {
+        tenant.check(Limit::Schemas, store.version_count() as u64 + 1)?;
+    }
+    let most = tenant
+        .limit(Limit::Schemas)
+        .map(|it| it.max(64).saturating_mul(BYTES_PER_VERSION));
+    match most
+        .filter(|it| !store.has_space_within(change, usize::try_from(*it).unwrap_or(usize::MAX)))
+    {
+        Some(most) => Err(tenant.refusal(Limit::Schemas, &format!("{most} bytes of schemas"))),
+        None => Ok(()),
     }
 }

@@ -69,8 +69,9 @@ pub(crate) fn path_of(url: &str) -> &str {
 impl Warehouse {
     /// Returns the name of a table's directory. Some stores hide names that start with a dot.
     pub(crate) fn directory(&self, table: &str) -> String {
-        match table.strip_prefix('.') {
-            Some(rest) => format!("{}={rest}", self.prefix),
+        let (namespace, name) = ottla_base::namespace::split(table);
+        match name.strip_prefix('.') {
+            Some(rest) => format!("{}{namespace}={rest}", self.prefix),
             None => format!("{}{table}", self.prefix),
         }
     }

@@ -16,6 +16,7 @@
 mod pending;
 pub mod record;
 mod response;
+mod scoped;
 mod setup;
 pub mod transactional;
 

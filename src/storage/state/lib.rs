@@ -35,6 +35,7 @@ pub mod schemas;
 pub mod shard;
 pub mod state_codec;
 pub mod tables;
+pub mod tenants;
 pub mod topic_config;
 pub mod transaction_state;
 pub mod transactions;

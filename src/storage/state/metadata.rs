@@ -36,6 +36,7 @@ pub mod membership;
 mod missing;
 mod missing_replicas;
 pub mod names;
+mod namespaces;
 mod pending_reassignment;
 mod queue_registry;
 pub mod queues;
@@ -51,9 +52,11 @@ mod schemas;
 mod state;
 pub mod storage;
 mod tables;
+mod tenants;
 mod tiering;
 pub mod topics;
 mod upgrade;
+mod views;
 mod voters;
 
 pub use balancer_settings::BalancerChange;
@@ -63,6 +66,7 @@ pub use coordinators::CoordinatorKind;
 pub use error::{ControllerError, ErrorKind};
 pub use membership::PendingReassignment;
 pub use missing_replicas::MissingReplica;
+pub use namespaces::Readable;
 pub use queue_registry::{
     DeadLetterOwner, GroupSettings, QueueChange, QueueRegistry, Subscription,
 };

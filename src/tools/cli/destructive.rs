@@ -69,9 +69,11 @@ mod tests {
         quota: delete
         schema: delete import
         table: rebuild drop expire
+        tenant: delete
         topic: delete alter trim compact import
         txn: abort
-        user: create set delete";
+        user: create set delete
+        view: delete";
 
     /// Commands that read, add, make a reversible change, or manage the user's local files.
     const HARMLESS: &str = "
@@ -96,9 +98,11 @@ mod tests {
         schema: list get register check diff config export
         support: bundle
         table: list describe
+        tenant: create alter list describe
         topic: create list describe add-partitions export
         txn: list describe
-        user: list";
+        user: list
+        view: create accept list";
 
     fn paths(table: &str) -> BTreeSet<String> {
         let mut paths = BTreeSet::new();

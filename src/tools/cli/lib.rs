@@ -38,7 +38,7 @@ use ottla_cli_common::output::print_text;
 use ottla_client_commands::hints::Hints;
 use ottla_client_commands::{
     acl, apply, broker, consume, group, link, migrate, partition, produce, profile, queue, quota,
-    schema, table, top, topic, txn, user,
+    schema, table, tenant, top, topic, txn, user, view,
 };
 
 /// A distributed event-streaming broker that speaks the Apache Kafka protocol.
@@ -71,6 +71,8 @@ enum Command {
     Migrate(migrate::Args),
     Link(link::Args),
     Table(table::Args),
+    Tenant(Box<tenant::Args>),
+    View(view::Args),
     Bench(ottla_bench::Args),
     Profile(profile::Args),
     Config(config::Args),
@@ -139,6 +141,22 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     run_with_version(env!("CARGO_PKG_VERSION"), arguments)
 }
 
+impl Command {
+    /// Returns whether the command would give a wrong answer if it saw only one tenant's partitions.
+    const fn is_about_the_whole_cluster(&self) -> bool {
+        matches!(
+            self,
+            Self::Cluster(_)
+                | Self::Broker(_)
+                | Self::Partition(_)
+                | Self::Txn(_)
+                | Self::Doctor(_)
+                | Self::Support(_)
+                | Self::Repair(_)
+        )
+    }
+}
+
 /// Like [`run`], with the text that `--version` prints. The binary passes it in, so that a new
 /// commit does not rebuild this crate.
 pub fn run_with_version(
@@ -167,6 +185,9 @@ pub fn run_with_version(
     };
 
     hints.before();
+    if cli.command.is_about_the_whole_cluster() {
+        ottla_client::all_tenants::ask();
+    }
     let exit = match cli.command {
         Command::Serve(args) => serve::run(&args),
         Command::Dev(args) => dev::run(&args),
@@ -186,6 +207,8 @@ pub fn run_with_version(
         Command::Top(args) => top::run(&args),
         Command::Link(args) => link::run(&args),
         Command::Table(args) => table::run(&args),
+        Command::Tenant(args) => tenant::run(&args),
+        Command::View(args) => view::run(&args),
         Command::Apply(args) => apply::run(&args),
         Command::Migrate(args) => migrate::run(&args),
         Command::Bench(args) => ottla_bench::run(&args),

@@ -61,6 +61,8 @@ fn is_needed(broker: &Broker) -> bool {
 }
 
 async fn await_admission(broker: &Broker, config: &Config) {
+    // This is the main thread. The console and the links run on the runtime's workers.
+    ottla_client::all_tenants::ask();
     let context = broker.context();
     let own = broker.cluster_address().map(|it| {
         crate::probe::reachable(HostPort::new(&it.ip().to_string(), it.port())).to_string()

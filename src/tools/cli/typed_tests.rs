@@ -51,6 +51,7 @@ const VERBATIM: &[(&str, &str)] = &[
     ("consume", "format"),
     ("consume", "filter"),
     ("consume", "grep"),
+    ("view create", "filter"),
     ("consume", "match_key"),
     ("queue work", "command"),
 ];

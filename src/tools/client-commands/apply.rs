@@ -1,9 +1,10 @@
-//! `ottla apply`: makes a cluster's topics, users, ACLs and quotas match a file (decision 47).
+//! `ottla apply`: makes a cluster's topics, users, ACLs, quotas, tenants and views match a file (decision 47).
 
 mod access;
 mod file;
 mod json;
 mod plan;
+mod tenants;
 mod topics;
 
 use std::path::PathBuf;
@@ -20,7 +21,7 @@ use ottla_protocol::messages::ListPartitionReassignmentsRequest;
 use self::file::Definitions;
 use self::plan::{Kind, Plan};
 
-/// Make the topics, users, ACLs and quotas match a file.
+/// Make the topics, users, ACLs, quotas, tenants and views match a file.
 ///
 /// Prints a plan, and then makes its changes. Nothing is changed if a step is refused. Nothing is
 /// deleted without --prune, and no topic keeps fewer records than before without --allow-loss.
@@ -100,6 +101,24 @@ async fn make_plan(client: &mut Client, file: &Definitions, args: &Args) -> Resu
     }
     if let Some(wanted) = &file.quotas {
         access::plan_quotas(client, wanted, prunes(Kind::Quotas), &mut plan).await?;
+    }
+    if let Some(wanted) = &file.tenants {
+        Box::pin(tenants::plan_tenants(
+            client,
+            wanted,
+            prunes(Kind::Tenants),
+            &mut plan,
+        ))
+        .await?;
+    }
+    if let Some(wanted) = &file.views {
+        Box::pin(tenants::plan_views(
+            client,
+            wanted,
+            prunes(Kind::Views),
+            &mut plan,
+        ))
+        .await?;
     }
     Box::pin(plan.validate(client)).await?;
     Ok(plan)

@@ -108,7 +108,7 @@ pub fn new_password() -> String {
     scram::nonce().replace('+', "p").replace('/', "s")
 }
 
-fn read_password(file: &Path) -> Result<String, Failure> {
+pub(crate) fn read_password(file: &Path) -> Result<String, Failure> {
     if file != Path::new("-") {
         return read_secret(file).map_err(Failure::Usage);
     }

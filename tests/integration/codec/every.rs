@@ -8,6 +8,12 @@ use ottla_protocol::wire::{Message, Request};
 pub trait Visit {
     /// One message at one version.
     fn message<M: Message>(&mut self, version: i16);
+
+    /// One API at one version.
+    fn api<R: Request>(&mut self, version: i16) {
+        self.message::<R>(version);
+        self.message::<R::Response>(version);
+    }
 }
 
 /// Visits the request and the response of every API at every version.
@@ -24,110 +30,101 @@ pub fn every_message(visit: &mut impl Visit) {
 /// Visits the request and the response of one API.
 pub fn both_messages(visit: &mut impl Visit, api: ApiKey, version: i16) {
     match api {
-        ApiKey::Produce => both::<ProduceRequest>(visit, version),
-        ApiKey::Fetch => both::<FetchRequest>(visit, version),
-        ApiKey::ListOffsets => both::<ListOffsetsRequest>(visit, version),
-        ApiKey::Metadata => both::<MetadataRequest>(visit, version),
-        ApiKey::FindCoordinator => both::<FindCoordinatorRequest>(visit, version),
-        ApiKey::OffsetCommit => both::<OffsetCommitRequest>(visit, version),
-        ApiKey::OffsetFetch => both::<OffsetFetchRequest>(visit, version),
-        ApiKey::JoinGroup => both::<JoinGroupRequest>(visit, version),
-        ApiKey::Heartbeat => both::<HeartbeatRequest>(visit, version),
-        ApiKey::LeaveGroup => both::<LeaveGroupRequest>(visit, version),
-        ApiKey::SyncGroup => both::<SyncGroupRequest>(visit, version),
-        ApiKey::DescribeGroups => both::<DescribeGroupsRequest>(visit, version),
-        ApiKey::ListGroups => both::<ListGroupsRequest>(visit, version),
-        ApiKey::DeleteGroups => both::<DeleteGroupsRequest>(visit, version),
-        ApiKey::OffsetDelete => both::<OffsetDeleteRequest>(visit, version),
-        ApiKey::ApiVersions => both::<ApiVersionsRequest>(visit, version),
-        ApiKey::CreateTopics => both::<CreateTopicsRequest>(visit, version),
-        ApiKey::DeleteTopics => both::<DeleteTopicsRequest>(visit, version),
-        ApiKey::DeleteRecords => both::<DeleteRecordsRequest>(visit, version),
-        ApiKey::InitProducerId => both::<InitProducerIdRequest>(visit, version),
-        ApiKey::OffsetForLeaderEpoch => both::<OffsetForLeaderEpochRequest>(visit, version),
-        ApiKey::DescribeConfigs => both::<DescribeConfigsRequest>(visit, version),
-        ApiKey::AlterConfigs => both::<AlterConfigsRequest>(visit, version),
-        ApiKey::AlterReplicaLogDirs => both::<AlterReplicaLogDirsRequest>(visit, version),
-        ApiKey::DescribeLogDirs => both::<DescribeLogDirsRequest>(visit, version),
-        ApiKey::CreatePartitions => both::<CreatePartitionsRequest>(visit, version),
-        ApiKey::IncrementalAlterConfigs => both::<IncrementalAlterConfigsRequest>(visit, version),
-        ApiKey::DescribeCluster => both::<DescribeClusterRequest>(visit, version),
-        ApiKey::DescribeQuorum => both::<DescribeQuorumRequest>(visit, version),
-        ApiKey::ConsumerGroupHeartbeat => both::<ConsumerGroupHeartbeatRequest>(visit, version),
-        ApiKey::ConsumerGroupDescribe => both::<ConsumerGroupDescribeRequest>(visit, version),
-        ApiKey::ElectLeaders => both::<ElectLeadersRequest>(visit, version),
+        ApiKey::Produce => visit.api::<ProduceRequest>(version),
+        ApiKey::Fetch => visit.api::<FetchRequest>(version),
+        ApiKey::ListOffsets => visit.api::<ListOffsetsRequest>(version),
+        ApiKey::Metadata => visit.api::<MetadataRequest>(version),
+        ApiKey::FindCoordinator => visit.api::<FindCoordinatorRequest>(version),
+        ApiKey::OffsetCommit => visit.api::<OffsetCommitRequest>(version),
+        ApiKey::OffsetFetch => visit.api::<OffsetFetchRequest>(version),
+        ApiKey::JoinGroup => visit.api::<JoinGroupRequest>(version),
+        ApiKey::Heartbeat => visit.api::<HeartbeatRequest>(version),
+        ApiKey::LeaveGroup => visit.api::<LeaveGroupRequest>(version),
+        ApiKey::SyncGroup => visit.api::<SyncGroupRequest>(version),
+        ApiKey::DescribeGroups => visit.api::<DescribeGroupsRequest>(version),
+        ApiKey::ListGroups => visit.api::<ListGroupsRequest>(version),
+        ApiKey::DeleteGroups => visit.api::<DeleteGroupsRequest>(version),
+        ApiKey::OffsetDelete => visit.api::<OffsetDeleteRequest>(version),
+        ApiKey::ApiVersions => visit.api::<ApiVersionsRequest>(version),
+        ApiKey::CreateTopics => visit.api::<CreateTopicsRequest>(version),
+        ApiKey::DeleteTopics => visit.api::<DeleteTopicsRequest>(version),
+        ApiKey::DeleteRecords => visit.api::<DeleteRecordsRequest>(version),
+        ApiKey::InitProducerId => visit.api::<InitProducerIdRequest>(version),
+        ApiKey::OffsetForLeaderEpoch => visit.api::<OffsetForLeaderEpochRequest>(version),
+        ApiKey::DescribeConfigs => visit.api::<DescribeConfigsRequest>(version),
+        ApiKey::AlterConfigs => visit.api::<AlterConfigsRequest>(version),
+        ApiKey::AlterReplicaLogDirs => visit.api::<AlterReplicaLogDirsRequest>(version),
+        ApiKey::DescribeLogDirs => visit.api::<DescribeLogDirsRequest>(version),
+        ApiKey::CreatePartitions => visit.api::<CreatePartitionsRequest>(version),
+        ApiKey::IncrementalAlterConfigs => visit.api::<IncrementalAlterConfigsRequest>(version),
+        ApiKey::DescribeCluster => visit.api::<DescribeClusterRequest>(version),
+        ApiKey::DescribeQuorum => visit.api::<DescribeQuorumRequest>(version),
+        ApiKey::ConsumerGroupHeartbeat => visit.api::<ConsumerGroupHeartbeatRequest>(version),
+        ApiKey::ConsumerGroupDescribe => visit.api::<ConsumerGroupDescribeRequest>(version),
+        ApiKey::ElectLeaders => visit.api::<ElectLeadersRequest>(version),
         ApiKey::AlterPartitionReassignments => {
-            both::<AlterPartitionReassignmentsRequest>(visit, version)
+            visit.api::<AlterPartitionReassignmentsRequest>(version)
         }
         ApiKey::ListPartitionReassignments => {
-            both::<ListPartitionReassignmentsRequest>(visit, version)
+            visit.api::<ListPartitionReassignmentsRequest>(version)
         }
-        ApiKey::UpdateFeatures => both::<UpdateFeaturesRequest>(visit, version),
-        ApiKey::UnregisterBroker => both::<UnregisterBrokerRequest>(visit, version),
-        ApiKey::CreateAcls => both::<CreateAclsRequest>(visit, version),
-        ApiKey::DeleteAcls => both::<DeleteAclsRequest>(visit, version),
-        ApiKey::DescribeAcls => both::<DescribeAclsRequest>(visit, version),
-        ApiKey::DescribeClientQuotas => both::<DescribeClientQuotasRequest>(visit, version),
-        ApiKey::AlterClientQuotas => both::<AlterClientQuotasRequest>(visit, version),
+        ApiKey::UpdateFeatures => visit.api::<UpdateFeaturesRequest>(version),
+        ApiKey::UnregisterBroker => visit.api::<UnregisterBrokerRequest>(version),
+        ApiKey::CreateAcls => visit.api::<CreateAclsRequest>(version),
+        ApiKey::DeleteAcls => visit.api::<DeleteAclsRequest>(version),
+        ApiKey::DescribeAcls => visit.api::<DescribeAclsRequest>(version),
+        ApiKey::DescribeClientQuotas => visit.api::<DescribeClientQuotasRequest>(version),
+        ApiKey::AlterClientQuotas => visit.api::<AlterClientQuotasRequest>(version),
         ApiKey::DescribeUserScramCredentials => {
-            both::<DescribeUserScramCredentialsRequest>(visit, version)
+            visit.api::<DescribeUserScramCredentialsRequest>(version)
         }
-        ApiKey::AlterUserScramCredentials => {
-            both::<AlterUserScramCredentialsRequest>(visit, version)
-        }
-        ApiKey::SaslAuthenticate => both::<SaslAuthenticateRequest>(visit, version),
-        ApiKey::SaslHandshake => both::<SaslHandshakeRequest>(visit, version),
-        ApiKey::AddPartitionsToTxn => both::<AddPartitionsToTxnRequest>(visit, version),
-        ApiKey::AddOffsetsToTxn => both::<AddOffsetsToTxnRequest>(visit, version),
-        ApiKey::EndTxn => both::<EndTxnRequest>(visit, version),
-        ApiKey::WriteTxnMarkers => both::<WriteTxnMarkersRequest>(visit, version),
-        ApiKey::TxnOffsetCommit => both::<TxnOffsetCommitRequest>(visit, version),
-        ApiKey::DescribeProducers => both::<DescribeProducersRequest>(visit, version),
-        ApiKey::DescribeTransactions => both::<DescribeTransactionsRequest>(visit, version),
-        ApiKey::ListTransactions => both::<ListTransactionsRequest>(visit, version),
-        ApiKey::DescribeTopicPartitions => both::<DescribeTopicPartitionsRequest>(visit, version),
-        ApiKey::ListConfigResources => both::<ListConfigResourcesRequest>(visit, version),
-        ApiKey::ShareGroupHeartbeat => both::<ShareGroupHeartbeatRequest>(visit, version),
-        ApiKey::ShareGroupDescribe => both::<ShareGroupDescribeRequest>(visit, version),
-        ApiKey::ShareFetch => both::<ShareFetchRequest>(visit, version),
-        ApiKey::ShareAcknowledge => both::<ShareAcknowledgeRequest>(visit, version),
-        ApiKey::DescribeShareGroupOffsets => {
-            both::<DescribeShareGroupOffsetsRequest>(visit, version)
-        }
-        ApiKey::AlterShareGroupOffsets => both::<AlterShareGroupOffsetsRequest>(visit, version),
-        ApiKey::DeleteShareGroupOffsets => both::<DeleteShareGroupOffsetsRequest>(visit, version),
-        ApiKey::CreateDelegationToken => both::<CreateDelegationTokenRequest>(visit, version),
-        ApiKey::RenewDelegationToken => both::<RenewDelegationTokenRequest>(visit, version),
-        ApiKey::ExpireDelegationToken => both::<ExpireDelegationTokenRequest>(visit, version),
-        ApiKey::DescribeDelegationToken => both::<DescribeDelegationTokenRequest>(visit, version),
-        ApiKey::GetTelemetrySubscriptions => {
-            both::<GetTelemetrySubscriptionsRequest>(visit, version)
-        }
-        ApiKey::PushTelemetry => both::<PushTelemetryRequest>(visit, version),
-        ApiKey::StreamsGroupHeartbeat => both::<StreamsGroupHeartbeatRequest>(visit, version),
-        ApiKey::StreamsGroupDescribe => both::<StreamsGroupDescribeRequest>(visit, version),
+        ApiKey::AlterUserScramCredentials => visit.api::<AlterUserScramCredentialsRequest>(version),
+        ApiKey::SaslAuthenticate => visit.api::<SaslAuthenticateRequest>(version),
+        ApiKey::SaslHandshake => visit.api::<SaslHandshakeRequest>(version),
+        ApiKey::AddPartitionsToTxn => visit.api::<AddPartitionsToTxnRequest>(version),
+        ApiKey::AddOffsetsToTxn => visit.api::<AddOffsetsToTxnRequest>(version),
+        ApiKey::EndTxn => visit.api::<EndTxnRequest>(version),
+        ApiKey::WriteTxnMarkers => visit.api::<WriteTxnMarkersRequest>(version),
+        ApiKey::TxnOffsetCommit => visit.api::<TxnOffsetCommitRequest>(version),
+        ApiKey::DescribeProducers => visit.api::<DescribeProducersRequest>(version),
+        ApiKey::DescribeTransactions => visit.api::<DescribeTransactionsRequest>(version),
+        ApiKey::ListTransactions => visit.api::<ListTransactionsRequest>(version),
+        ApiKey::DescribeTopicPartitions => visit.api::<DescribeTopicPartitionsRequest>(version),
+        ApiKey::ListConfigResources => visit.api::<ListConfigResourcesRequest>(version),
+        ApiKey::ShareGroupHeartbeat => visit.api::<ShareGroupHeartbeatRequest>(version),
+        ApiKey::ShareGroupDescribe => visit.api::<ShareGroupDescribeRequest>(version),
+        ApiKey::ShareFetch => visit.api::<ShareFetchRequest>(version),
+        ApiKey::ShareAcknowledge => visit.api::<ShareAcknowledgeRequest>(version),
+        ApiKey::DescribeShareGroupOffsets => visit.api::<DescribeShareGroupOffsetsRequest>(version),
+        ApiKey::AlterShareGroupOffsets => visit.api::<AlterShareGroupOffsetsRequest>(version),
+        ApiKey::DeleteShareGroupOffsets => visit.api::<DeleteShareGroupOffsetsRequest>(version),
+        ApiKey::CreateDelegationToken => visit.api::<CreateDelegationTokenRequest>(version),
+        ApiKey::RenewDelegationToken => visit.api::<RenewDelegationTokenRequest>(version),
+        ApiKey::ExpireDelegationToken => visit.api::<ExpireDelegationTokenRequest>(version),
+        ApiKey::DescribeDelegationToken => visit.api::<DescribeDelegationTokenRequest>(version),
+        ApiKey::GetTelemetrySubscriptions => visit.api::<GetTelemetrySubscriptionsRequest>(version),
+        ApiKey::PushTelemetry => visit.api::<PushTelemetryRequest>(version),
+        ApiKey::StreamsGroupHeartbeat => visit.api::<StreamsGroupHeartbeatRequest>(version),
+        ApiKey::StreamsGroupDescribe => visit.api::<StreamsGroupDescribeRequest>(version),
         ApiKey::StreamsGroupTopologyDescriptionUpdate => {
-            both::<StreamsGroupTopologyDescriptionUpdateRequest>(visit, version)
+            visit.api::<StreamsGroupTopologyDescriptionUpdateRequest>(version)
         }
-        ApiKey::OttlaDescribeBroker => both::<OttlaDescribeBrokerRequest>(visit, version),
-        ApiKey::OttlaDescribeGroupLag => both::<OttlaDescribeGroupLagRequest>(visit, version),
-        ApiKey::OttlaDescribeCompaction => both::<OttlaDescribeCompactionRequest>(visit, version),
-        ApiKey::OttlaDescribeHealth => both::<OttlaDescribeHealthRequest>(visit, version),
-        ApiKey::OttlaCompactTopic => both::<OttlaCompactTopicRequest>(visit, version),
-        ApiKey::OttlaDeclareBrokerLost => both::<OttlaDeclareBrokerLostRequest>(visit, version),
-        ApiKey::OttlaDescribeQueues => both::<OttlaDescribeQueuesRequest>(visit, version),
-        ApiKey::OttlaSchemaRegistry => both::<OttlaSchemaRegistryRequest>(visit, version),
-        ApiKey::OttlaAcknowledge => both::<OttlaAcknowledgeRequest>(visit, version),
-        ApiKey::OttlaDescribeActivity => both::<OttlaDescribeActivityRequest>(visit, version),
-        ApiKey::OttlaStorage => both::<OttlaStorageRequest>(visit, version),
-        ApiKey::OttlaLink => both::<OttlaLinkRequest>(visit, version),
-        ApiKey::OttlaBalance => both::<OttlaBalanceRequest>(visit, version),
-        ApiKey::OttlaTable => both::<OttlaTableRequest>(visit, version),
-        ApiKey::OttlaAcceptLoss => both::<OttlaAcceptLossRequest>(visit, version),
+        ApiKey::OttlaDescribeBroker => visit.api::<OttlaDescribeBrokerRequest>(version),
+        ApiKey::OttlaDescribeGroupLag => visit.api::<OttlaDescribeGroupLagRequest>(version),
+        ApiKey::OttlaDescribeCompaction => visit.api::<OttlaDescribeCompactionRequest>(version),
+        ApiKey::OttlaDescribeHealth => visit.api::<OttlaDescribeHealthRequest>(version),
+        ApiKey::OttlaCompactTopic => visit.api::<OttlaCompactTopicRequest>(version),
+        ApiKey::OttlaDeclareBrokerLost => visit.api::<OttlaDeclareBrokerLostRequest>(version),
+        ApiKey::OttlaDescribeQueues => visit.api::<OttlaDescribeQueuesRequest>(version),
+        ApiKey::OttlaSchemaRegistry => visit.api::<OttlaSchemaRegistryRequest>(version),
+        ApiKey::OttlaAcknowledge => visit.api::<OttlaAcknowledgeRequest>(version),
+        ApiKey::OttlaDescribeActivity => visit.api::<OttlaDescribeActivityRequest>(version),
+        ApiKey::OttlaStorage => visit.api::<OttlaStorageRequest>(version),
+        ApiKey::OttlaLink => visit.api::<OttlaLinkRequest>(version),
+        ApiKey::OttlaBalance => visit.api::<OttlaBalanceRequest>(version),
+        ApiKey::OttlaTable => visit.api::<OttlaTableRequest>(version),
+        ApiKey::OttlaTenant => visit.api::<OttlaTenantRequest>(version),
+        ApiKey::OttlaView => visit.api::<OttlaViewRequest>(version),
+        ApiKey::OttlaAcceptLoss => visit.api::<OttlaAcceptLossRequest>(version),
     }
-}
-
-fn both<R: Request>(visit: &mut impl Visit, version: i16) {
-    visit.message::<R>(version);
-    visit.message::<R::Response>(version);
 }

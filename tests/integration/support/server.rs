@@ -58,6 +58,7 @@ impl Server {
             boot_id: "boot".to_owned(),
             fatal,
             tamper: None,
+            flaws: Flaws::NONE,
         }
     }
 
@@ -137,6 +138,7 @@ pub struct Builder {
     boot_id: String,
     fatal: FatalHook,
     tamper: Option<Arc<dyn CoordinatorFaultHook<GroupShard>>>,
+    flaws: Flaws,
 }
 
 impl Builder {
@@ -179,6 +181,11 @@ impl Builder {
         self
     }
 
+    pub const fn flaws(mut self, flaws: Flaws) -> Self {
+        self.flaws = flaws;
+        self
+    }
+
     pub fn start(self) -> Server {
         self.try_start().unwrap()
     }
@@ -204,7 +211,7 @@ impl Builder {
                 end.notify_one();
             }),
             tamper: self.tamper,
-            flaws: Flaws::NONE,
+            flaws: self.flaws,
         };
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)

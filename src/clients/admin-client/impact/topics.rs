@@ -79,7 +79,34 @@ pub async fn of_topic_deletion(client: &mut Client, topics: &[&str]) -> Impact {
     }
     inspector.warn_about_queues(|_| i64::MAX).await;
     inspector.warn_about_tables().await;
-    inspector.impact
+    let mut impact = inspector.impact;
+    if let (Ok(own), Ok(views)) = (
+        crate::tenants::own(client).await,
+        crate::tenants::views(client).await,
+    ) {
+        if let Some(view) = views
+            .iter()
+            .find(|it| it.tenant == own && it.state != "offered" && topics.contains(&&*it.name))
+        {
+            impact.refusal = Some(format!(
+                "{} is a view, which `ottla view delete` deletes",
+                view.name
+            ));
+            impact
+                .effects
+                .retain(|it| !it.starts_with(&format!("delete topic {} ", view.name)));
+        }
+        let is_affected = |it: &&crate::tenants::View| {
+            it.source_tenant == own && it.source.as_deref().is_some_and(|it| topics.contains(&it))
+        };
+        impact.effects.extend(
+            views
+                .iter()
+                .filter(is_affected)
+                .map(|it| format!("disable view {} of tenant {} for good", it.name, it.tenant)),
+        );
+    }
+    impact
 }
 
 /// Returns the impact of deleting the records before `offsets`, to which `position` was resolved.

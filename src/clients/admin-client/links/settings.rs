@@ -33,6 +33,9 @@ pub struct Settings {
     pub expire_offsets: Option<bool>,
     /// For how long group offsets wait for a mirror, or 0 for no limit.
     pub offset_wait_seconds: Option<u32>,
+    /// The tenant that it mirrors into. It cannot be changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
 }
 
 impl Settings {
@@ -46,6 +49,7 @@ impl Settings {
         ]
         .contains(&Some(true))
             || self.offset_wait_seconds > Some(0)
+            || self.tenant.is_some()
     }
 }
 

@@ -80,6 +80,7 @@ struct Defaults {
 /// # Errors
 /// Fails if one of them is invalid.
 pub async fn validate_queue(client: &mut Client, new: &NewQueue) -> Result<(), Failure> {
+    check_not_a_view(client, &new.topic).await?;
     validate_group_configs(client, &new.group, changes(&new.configs)).await?;
     check_queue_name(client, &new.group).await?;
     let named = new.configs.get(DEAD_LETTER_TOPIC);
@@ -96,6 +97,7 @@ pub async fn validate_queue(client: &mut Client, new: &NewQueue) -> Result<(), F
 /// topic is invalid.
 pub async fn create_queue(client: &mut Client, new: &NewQueue) -> Result<CreatedQueue, Failure> {
     let (group, topic) = (&*new.group, &*new.topic);
+    check_not_a_view(client, topic).await?;
     validate_group_configs(client, group, changes(&new.configs)).await?;
     let partitions = match describe_queue(client, group).await {
         Err(Failure::NoGroup(_)) => {
@@ -373,4 +375,9 @@ async fn subscribe(client: &mut Client, new: &NewQueue) -> Result<bool, Failure>
     }
     let partitions = describe_queue(client, group).await?.partitions;
     Ok(partitions.iter().any(|it| *it.topic == *new.topic))
+}
+
+async fn check_not_a_view(client: &mut Client, topic: &str) -> Result<(), Failure> {
+    let why = Box::pin(crate::tenants::why_not_a_topic(client, topic)).await;
+    why.map_or(Ok(()), |it| Err(Failure::Rejected(it)))
 }

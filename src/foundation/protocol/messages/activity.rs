@@ -8,7 +8,7 @@ message! {
     /// Returns the size and traffic of topics, the busiest clients and the lag of groups.
     request OttlaDescribeActivity OttlaDescribeActivityRequest -> OttlaDescribeActivityResponse {
         /// The topic names, or null for all topics.
-        topics: Option<Vec<Text>> [0..] [null 0..],
+        topics: Option<Vec<Text>> [0..] [null 0..] [is Topic],
         /// Whether to omit the topics that have no traffic on this broker.
         only_active: bool [0..],
         /// Whether to return the topic's history. Ignored unless exactly one topic is named.
@@ -51,7 +51,7 @@ message! {
     /// A broker's part of a topic.
     part TopicActivity {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The number of partitions of the topic.
         partition_count: i32 [0..],
         /// The number of partitions in `size_bytes` and `messages`: those that this broker leads,
@@ -82,9 +82,9 @@ message! {
     /// A consumer group's progress in one topic.
     part GroupActivity {
         /// The group id.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
         /// The number of records that the group has not consumed.
         lag: i64 [0..],
         /// The records per second by which the committed offsets advance, or -1 if unknown.
@@ -96,7 +96,7 @@ message! {
         /// The client id.
         client_id: Text [0..],
         /// The principal.
-        principal: Text [0..],
+        principal: Text [0..] [is Local],
         /// The number of connections that have traffic.
         connections: i32 [0..],
         /// The sum of their rates.

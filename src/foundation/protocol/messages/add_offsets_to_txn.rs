@@ -9,13 +9,13 @@ message! {
     /// group.
     request AddOffsetsToTxn AddOffsetsToTxnRequest -> AddOffsetsToTxnResponse {
         /// The transactional ID.
-        transactional_id: Text [0..],
+        transactional_id: Text [0..] [is Key],
         /// The producer ID.
         producer_id: i64 [0..],
         /// The producer epoch.
         producer_epoch: i16 [0..],
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
     }
 
     /// The result of adding the group to the transaction.

@@ -11,7 +11,7 @@ message! {
         /// The transactions to add partitions to.
         transactions: Vec<AddPartitionsToTxnTransaction> [4..],
         /// The transactional ID.
-        v3_and_below_transactional_id: Text [0..=3],
+        v3_and_below_transactional_id: Text [0..=3] [is Key],
         /// The producer ID.
         v3_and_below_producer_id: i64 [0..=3],
         /// The producer epoch.
@@ -23,7 +23,7 @@ message! {
     /// The partitions to add to one transaction.
     part AddPartitionsToTxnTransaction {
         /// The transactional ID.
-        transactional_id: Text [0..],
+        transactional_id: Text [0..] [is Key],
         /// The producer ID.
         producer_id: i64 [0..],
         /// The producer epoch.
@@ -37,7 +37,7 @@ message! {
     /// A set of partitions of one topic.
     part AddPartitionsToTxnTopic {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The partition indexes.
         partitions: Vec<i32> [0..],
     }
@@ -57,7 +57,7 @@ message! {
     /// The results for one transaction.
     part AddPartitionsToTxnResult {
         /// The transactional ID.
-        transactional_id: Text [0..],
+        transactional_id: Text [0..] [is Key],
         /// The results for each topic.
         topic_results: Vec<AddPartitionsToTxnTopicResult> [0..],
     }
@@ -65,7 +65,7 @@ message! {
     /// The results for one topic.
     part AddPartitionsToTxnTopicResult {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The results for each partition.
         results_by_partition: Vec<AddPartitionsToTxnPartitionResult> [0..],
     }

@@ -22,7 +22,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The broker's release.
         version: Text [0..],
         /// The broker's current time, in milliseconds since the Unix epoch.
@@ -58,7 +58,7 @@ message! {
         /// The client's address.
         address: Text [0..],
         /// The client's principal.
-        principal: Text [0..],
+        principal: Text [0..] [is Local],
     }
 }
 
@@ -66,7 +66,7 @@ message! {
     /// Returns the recent lag of a group.
     request OttlaDescribeGroupLag OttlaDescribeGroupLagRequest -> OttlaDescribeGroupLagResponse {
         /// The group id.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
     }
 
     /// The response to [`OttlaDescribeGroupLagRequest`].
@@ -76,7 +76,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The samples taken while this broker coordinated the group, oldest first.
         samples: Vec<LagSample> [0..],
     }
@@ -96,7 +96,7 @@ message! {
     /// Returns the compaction status of the partitions that a broker leads.
     request OttlaDescribeCompaction OttlaDescribeCompactionRequest -> OttlaDescribeCompactionResponse {
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
     }
 
     /// The response to [`OttlaDescribeCompactionRequest`].
@@ -106,7 +106,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The compacted partitions that this broker leads.
         partitions: Vec<PartitionCompaction> [0..],
     }
@@ -126,7 +126,7 @@ message! {
         /// The time of the last completed compaction, or -1.
         last_compaction_ms: i64 [0..],
         /// The condition that compaction is waiting for, or null.
-        waiting_for: Option<Text> [0..] [null 0..],
+        waiting_for: Option<Text> [0..] [null 0..] [is Message],
         /// Whether that condition is a failure, such as a full disk.
         is_blocked: bool [0..],
         /// The number of compaction requests that are not completed yet.
@@ -138,7 +138,7 @@ message! {
     /// Starts compaction of the partitions that a broker leads.
     request OttlaCompactTopic OttlaCompactTopicRequest -> OttlaCompactTopicResponse {
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
     }
 
     /// The response to [`OttlaCompactTopicRequest`].
@@ -148,7 +148,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
     }
 }
 
@@ -168,7 +168,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The selected partitions.
         partitions: Vec<WaitingPartition> [0..],
     }
@@ -176,7 +176,7 @@ message! {
     /// A partition that waits for a data directory.
     part WaitingPartition {
         /// The topic name, or null if the caller may not describe the topic.
-        topic: Option<Text> [0..] [null 0..],
+        topic: Option<Text> [0..] [null 0..] [is Topic],
         /// The partition index.
         partition_index: i32 [0..],
         /// The brokers whose replica is in another directory.
@@ -206,7 +206,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The partitions that may lose their majority, among the topics that the caller may describe.
         partitions: Option<Vec<EndangeredPartition>> [1..] [null 1..] [ignorable],
     }
@@ -214,7 +214,7 @@ message! {
     /// A partition that may lose its majority.
     part EndangeredPartition {
         /// The topic name.
-        topic: Text [1..],
+        topic: Text [1..] [is Topic],
         /// The partition index.
         partition_index: i32 [1..],
         /// 0: recovered; 1: may need recovery; 2: only unfinished copies survive; 3: no replica survives.
@@ -246,11 +246,11 @@ message! {
         /// The brokers that host or lead a partition, in id order.
         brokers: Vec<BrokerLoad> [0..],
         /// The topics that have a partition with two replicas.
-        two_replica_topics: Vec<Text> [0..],
+        two_replica_topics: Vec<Text> [0..] [is Topic],
         /// The topics that have a leaderless or under-replicated partition.
         unhealthy_topics: Vec<UnhealthyTopic> [0..],
         /// The names of all topics in order, if they were requested.
-        topic_names: Vec<Text> [0..],
+        topic_names: Vec<Text> [0..] [is Topic],
         /// The id of the responding broker.
         broker_id: i32 [1..] [ignorable],
         /// The brokers whose disks have stalled.
@@ -273,9 +273,9 @@ message! {
         /// The brokers whose replicas cannot take a write, for whatever reason, although they run.
         unwritable_brokers: Vec<i32> [2..] [ignorable],
         /// What else makes the responding broker unhealthy, with the remedy.
-        problems: Vec<Text> [2..] [ignorable],
+        problems: Vec<Text> [2..] [ignorable] [is Message],
         /// What the responding broker does differently from usual, although it is healthy.
-        warnings: Vec<Text> [2..] [ignorable],
+        warnings: Vec<Text> [2..] [ignorable] [is Message],
         /// Whether the responding broker cannot check OAuth tokens yet.
         lacks_token_keys: bool [2..] [ignorable],
     }
@@ -293,7 +293,7 @@ message! {
     /// A topic's unhealthy partitions.
     part UnhealthyTopic {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The partitions, in index order.
         partitions: Vec<UnhealthyPartition> [0..],
     }
@@ -317,7 +317,7 @@ message! {
     /// Returns the delivery state of a share group on all of its partitions.
     request OttlaDescribeQueues OttlaDescribeQueuesRequest -> OttlaDescribeQueuesResponse {
         /// The group id.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
     }
 
     /// The response to [`OttlaDescribeQueuesRequest`].
@@ -327,7 +327,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The partitions of the topics that the caller may describe.
         partitions: Vec<QueuePartition> [0..],
     }
@@ -335,7 +335,7 @@ message! {
     /// A share group's delivery state on one partition.
     part QueuePartition {
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
         /// The partition index.
         partition_index: i32 [0..],
         /// The error code, or 0 if the partition's leader responded.
@@ -360,7 +360,7 @@ message! {
         /// The age of the first unfinished record, or -1 if there is none.
         oldest_age_ms: i64 [0..],
         /// The reason why delivery or dead letters are blocked, or null.
-        problem: Option<Text> [0..] [null 0..],
+        problem: Option<Text> [0..] [null 0..] [is Message],
         /// The finished records since the group's start or last reset. Empty below cluster
         /// version 13.
         outcomes: Vec<QueueOutcomeCount> [1..] [ignorable],
@@ -369,7 +369,7 @@ message! {
         /// Whether the group keeps records that `retention.ms` would otherwise delete.
         holds_retention: bool [1..] [ignorable],
         /// Why an idle member would get none of the unfinished records, or null.
-        wait_reason: Option<Text> [1..] [null 1..] [ignorable],
+        wait_reason: Option<Text> [1..] [null 1..] [ignorable] [is Message],
     }
 
     /// The number of records that a share group has finished in one way.
@@ -387,9 +387,9 @@ message! {
         /// The HTTP method.
         method: Text [0..],
         /// The percent-encoded path and query.
-        target: Text [0..],
+        target: Text [0..] [is Local],
         /// The JSON body, or empty if there is none.
-        body: Bytes [0..],
+        body: Bytes [0..] [is Local],
     }
 
     /// The response to [`OttlaSchemaRegistryRequest`].
@@ -399,7 +399,7 @@ message! {
         /// The HTTP status.
         status: i16 [0..],
         /// The body.
-        body: Bytes [0..],
+        body: Bytes [0..] [is Local],
     }
 }
 
@@ -407,11 +407,11 @@ message! {
     /// Acknowledges records of one partition without advancing the share session that holds them.
     request OttlaAcknowledge OttlaAcknowledgeRequest -> OttlaAcknowledgeResponse {
         /// The group id.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The member id of the share session, or the lock holder that its ShareFetch named.
         member_id: Text [0..],
         /// The topic id.
-        topic_id: TopicId [0..],
+        topic_id: TopicId [0..] [is Id],
         /// The partition index.
         partition_index: i32 [0..],
         /// The acknowledge type, as in ShareAcknowledge, or [`UNDO_ACKNOWLEDGE_TYPE`].
@@ -422,7 +422,7 @@ message! {
         /// The delay of released records in milliseconds, or -1 for the group's back-off.
         delay_ms: i64 [1..] [or -1],
         /// Why the records are rejected, for their dead letters. Requires cluster version 13.
-        reason: Option<Text> [1..] [null 1..],
+        reason: Option<Text> [1..] [null 1..] [is Plain],
     }
 
     /// One delivery of a record.
@@ -440,7 +440,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// Whether the session holds records on this broker. Set only if the request had none.
         holds_records: bool [0..],
         /// The [`delivery_outcome`] of each delivery. If any failed, the error code is
@@ -524,13 +524,13 @@ message! {
         /// One of [`storage_action`].
         action: i8 [0..],
         /// The topic to copy, or the copy to describe. Empty describes the cluster's restore.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
         /// The name of the copy.
-        new_topic: Text [0..],
+        new_topic: Text [0..] [is Topic],
         /// A copy has the records before this time, or all records if it is -1.
         until_ms: i64 [0..] [or -1],
         /// The topic at which the page of restores starts.
-        cursor_topic: Text [0..],
+        cursor_topic: Text [0..] [is Topic],
         /// The partition of that topic at which the page starts.
         cursor_partition: i32 [0..],
         /// The maximum number of partitions in the page. The broker may return fewer.
@@ -560,15 +560,15 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The URL of the store, or null if this broker has none.
-        location: Option<Text> [0..] [null 0..],
+        location: Option<Text> [0..] [null 0..] [is Plain],
         /// The id of the cluster that owns the store's prefix, or null if none does.
-        owner: Option<Text> [0..] [null 0..],
+        owner: Option<Text> [0..] [null 0..] [is Plain],
         /// Whether this cluster may write to the prefix.
         is_owner: bool [0..],
         /// The background tasks that are failing, each as `task: error`.
-        problems: Vec<Text> [0..],
+        problems: Vec<Text> [0..] [is Message],
         /// The number of archived partitions that this broker leads, or of the partitions in the
         /// described restore.
         partitions: i64 [0..],
@@ -585,7 +585,7 @@ message! {
         /// The page of restores, in topic and partition order. An empty page is the last one.
         restores: Vec<PartitionRestore> [0..],
         /// What the operator should know about the restore that this request started.
-        notes: Vec<Text> [0..],
+        notes: Vec<Text> [0..] [is Message],
         /// The time at which the restored metadata was backed up, the broker's time in a poll, or -1.
         backup_ms: i64 [0..] [or -1],
         /// The backup has everything that this broker's partitions had at this time. -1 if no such
@@ -612,21 +612,21 @@ message! {
     /// The result of a backup, verification, erasure or restore of one partition.
     part StorageResult {
         /// The topic name.
-        topic: Text [1..],
+        topic: Text [1..] [is Topic],
         /// The partition index.
         partition_index: i32 [1..],
         /// What has failed or is lost, or null.
-        problem: Option<Text> [1..] [null 1..],
+        problem: Option<Text> [1..] [null 1..] [is Message],
         /// The number of objects that were erased, or would be.
         objects: i64 [1..],
         /// The names of the first of those, or the offsets whose loss was found or accepted.
-        notes: Vec<Text> [1..],
+        notes: Vec<Text> [1..] [is Message],
     }
 
     /// A topic's part in the backup.
     part BackupTopic {
         /// The topic name.
-        name: Text [1..],
+        name: Text [1..] [is Topic],
         /// The number of partitions.
         partitions: i32 [1..],
         /// Whether the topic's records are uploaded.
@@ -640,7 +640,7 @@ message! {
     /// A partition whose upload is overdue.
     part OverdueUpload {
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
         /// The partition index.
         partition_index: i32 [0..],
         /// The size of the records that are not uploaded yet.
@@ -648,13 +648,13 @@ message! {
         /// The time by which the upload is overdue, or the age of a blocked restore's last attempt.
         overdue_ms: i64 [0..],
         /// What the upload is waiting for.
-        reason: Text [0..],
+        reason: Text [0..] [is Message],
     }
 
     /// The restore of one partition.
     part PartitionRestore {
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
         /// The partition index.
         partition_index: i32 [0..],
         /// One of [`restore_state`].

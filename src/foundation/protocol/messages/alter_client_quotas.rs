@@ -25,7 +25,7 @@ message! {
     /// A change to one quota.
     part OpData {
         /// The quota key, which names the limited resource.
-        key: Text [0..],
+        key: Text [0..] [is Plain],
         /// The new quota value. It is ignored if `remove` is set.
         value: f64 [0..],
         /// Whether to remove the quota.
@@ -45,7 +45,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The components that identify the entity.
         entity: Vec<EntityData> [0..],
     }

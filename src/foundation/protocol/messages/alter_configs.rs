@@ -18,7 +18,7 @@ message! {
         /// The resource type: 2 for topic, 4 for broker, 8 for broker logger.
         resource_type: i8 [0..],
         /// The resource name, which is a topic name or a broker ID.
-        resource_name: Text [0..],
+        resource_name: Text [0..] [is Resource resource_type],
         /// The configuration entries.
         configs: Vec<AlterableConfig> [0..],
     }
@@ -26,9 +26,9 @@ message! {
     /// A config entry to set.
     part AlterableConfig {
         /// The config name.
-        name: Text [0..],
+        name: Text [0..] [is Plain],
         /// The config value, or null if it is unset or sensitive.
-        value: Option<Text> [0..] [null 0..],
+        value: Option<Text> [0..] [null 0..] [is Plain],
     }
 
     /// The results of the config changes.
@@ -44,10 +44,10 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The resource type: 2 for topic, 4 for broker, 8 for broker logger.
         resource_type: i8 [0..],
         /// The resource name, which is a topic name or a broker ID.
-        resource_name: Text [0..],
+        resource_name: Text [0..] [is Resource resource_type],
     }
 }

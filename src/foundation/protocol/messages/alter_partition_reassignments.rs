@@ -18,7 +18,7 @@ message! {
     /// The partitions to reassign in one topic.
     part ReassignableTopic {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The partitions to reassign.
         partitions: Vec<ReassignablePartition> [0..],
     }
@@ -41,7 +41,7 @@ message! {
         /// The top-level error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The results for each topic.
         responses: Vec<ReassignableTopicResponse> [0..],
     }
@@ -49,7 +49,7 @@ message! {
     /// The results for one topic.
     part ReassignableTopicResponse {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The results for each partition.
         partitions: Vec<ReassignablePartitionResponse> [0..],
     }
@@ -61,6 +61,6 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
     }
 }

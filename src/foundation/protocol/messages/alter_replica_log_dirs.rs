@@ -14,7 +14,7 @@ message! {
     /// A destination directory and the replicas to move to it.
     part AlterReplicaLogDir {
         /// The directory path.
-        path: Text [0..],
+        path: Text [0..] [is Plain],
         /// The topics to move to this directory.
         topics: Vec<AlterReplicaLogDirTopic> [0..],
     }
@@ -22,7 +22,7 @@ message! {
     /// A set of partitions of one topic.
     part AlterReplicaLogDirTopic {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The partition indexes.
         partitions: Vec<i32> [0..],
     }
@@ -38,7 +38,7 @@ message! {
     /// The results for one topic.
     part AlterReplicaLogDirTopicResult {
         /// The topic name.
-        topic_name: Text [0..],
+        topic_name: Text [0..] [is Topic],
         /// The results by partition.
         partitions: Vec<AlterReplicaLogDirPartitionResult> [0..],
     }

@@ -10,7 +10,7 @@ message! {
     /// A request to reset start offsets.
     request AlterShareGroupOffsets AlterShareGroupOffsetsRequest -> AlterShareGroupOffsetsResponse {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The topics to reset.
         topics: Vec<AlterShareGroupOffsetsRequestTopic> [0..],
     }
@@ -18,7 +18,7 @@ message! {
     /// The new start offsets for one topic.
     part AlterShareGroupOffsetsRequestTopic {
         /// The topic name.
-        topic_name: Text [0..],
+        topic_name: Text [0..] [is Topic],
         /// The partitions to reset.
         partitions: Vec<AlterShareGroupOffsetsRequestPartition> [0..],
     }
@@ -38,7 +38,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The results for each topic.
         responses: Vec<AlterShareGroupOffsetsResponseTopic> [0..],
     }
@@ -46,9 +46,9 @@ message! {
     /// The results for one topic.
     part AlterShareGroupOffsetsResponseTopic {
         /// The topic name.
-        topic_name: Text [0..],
+        topic_name: Text [0..] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [0..],
+        topic_id: TopicId [0..] [is Id],
         /// The results for each partition.
         partitions: Vec<AlterShareGroupOffsetsResponsePartition> [0..],
     }
@@ -60,6 +60,6 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
     }
 }

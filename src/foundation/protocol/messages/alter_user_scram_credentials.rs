@@ -18,7 +18,7 @@ message! {
     /// A credential to remove.
     part ScramCredentialDeletion {
         /// The user name.
-        name: Text [0..],
+        name: Text [0..] [is Local],
         /// The SCRAM mechanism: 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
         mechanism: i8 [0..],
     }
@@ -26,7 +26,7 @@ message! {
     /// A credential to set.
     part ScramCredentialUpsertion {
         /// The user name.
-        name: Text [0..],
+        name: Text [0..] [is Local],
         /// The SCRAM mechanism: 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
         mechanism: i8 [0..],
         /// The number of hash iterations.
@@ -48,10 +48,10 @@ message! {
     /// The result for one user.
     part AlterUserScramCredentialsResult {
         /// The user name.
-        user: Text [0..],
+        user: Text [0..] [is Local],
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
     }
 }

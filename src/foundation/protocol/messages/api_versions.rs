@@ -13,7 +13,7 @@ message! {
         /// The version of the client software.
         client_software_version: Text [3..] [ignorable],
         /// The ID of the cluster that the client intends to connect to (KIP-1242).
-        cluster_id: Option<Text> [5..] [null 5..] [ignorable],
+        cluster_id: Option<Text> [5..] [null 5..] [ignorable] [is Plain],
         /// The ID of the broker that the client intends to connect to, or -1.
         node_id: i32 [5..] [or -1] [ignorable],
     }
@@ -49,7 +49,7 @@ message! {
     /// A feature that the broker supports.
     part SupportedFeatureKey {
         /// The feature name.
-        name: Text [3..],
+        name: Text [3..] [is Plain],
         /// The minimum supported version.
         min_version: i16 [3..],
         /// The maximum supported version.
@@ -59,7 +59,7 @@ message! {
     /// A feature that is finalized cluster-wide.
     part FinalizedFeatureKey {
         /// The feature name.
-        name: Text [3..],
+        name: Text [3..] [is Plain],
         /// The maximum finalized version level.
         max_version_level: i16 [3..],
         /// The minimum finalized version level.

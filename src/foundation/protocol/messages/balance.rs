@@ -13,7 +13,7 @@ message! {
         /// Whether to resume the balancer.
         resume: bool [0..],
         /// The topics whose manually assigned partitions the balancer may move again.
-        release_topics: Vec<Text> [0..],
+        release_topics: Vec<Text> [0..] [is Topic],
     }
 
     /// The response to [`OttlaBalanceRequest`].
@@ -23,7 +23,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// `off`, `paused`, `moving`, `waiting`, `blocked` or `balanced`.
         state: Text [0..],
         /// The number of running reassignments.
@@ -41,7 +41,7 @@ message! {
     /// A change to one partition's replicas.
     part PlannedMove {
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
         /// The partition index.
         partition: i32 [0..],
         /// The current brokers, with the preferred leader first.
@@ -51,7 +51,7 @@ message! {
         /// The name of the goal.
         goal: Text [0..],
         /// The reason for the move.
-        reason: Text [0..],
+        reason: Text [0..] [is Message],
     }
 
     /// A goal that the balancer cannot meet.
@@ -59,13 +59,13 @@ message! {
         /// The name of the goal.
         goal: Text [0..],
         /// The cause.
-        reason: Text [0..],
+        reason: Text [0..] [is Message],
     }
 
     /// A topic with manually assigned partitions.
     part ManualTopic {
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
         /// The number of manually assigned partitions.
         partitions: i32 [0..],
         /// How many of those have a majority in one rack.

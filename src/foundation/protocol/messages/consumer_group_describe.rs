@@ -11,7 +11,7 @@ message! {
     /// A request to describe groups.
     request ConsumerGroupDescribe ConsumerGroupDescribeRequest -> ConsumerGroupDescribeResponse {
         /// The IDs of the groups to describe.
-        group_ids: Vec<Text> [0..],
+        group_ids: Vec<Text> [0..] [is Key],
         /// Whether to include the client's authorized operations on each group.
         include_authorized_operations: bool [0..],
     }
@@ -29,9 +29,9 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The group state: Empty, Assigning, Reconciling, Stable or Dead.
         group_state: Text [0..],
         /// The group epoch, which increases when the members, their subscriptions or the subscribed
@@ -63,9 +63,9 @@ message! {
         /// The member's client host.
         client_host: Text [0..],
         /// The names of the subscribed topics.
-        subscribed_topic_names: Vec<Text> [0..],
+        subscribed_topic_names: Vec<Text> [0..] [is Local],
         /// The regular expression that the member subscribes to.
-        subscribed_topic_regex: Option<Text> [0..] [null 0..],
+        subscribed_topic_regex: Option<Text> [0..] [null 0..] [is Local],
         /// The member's current assignment.
         assignment: Assignment [0..],
         /// The member's target assignment.
@@ -83,9 +83,9 @@ message! {
     /// A set of partitions of one topic.
     part TopicPartitions {
         /// The topic ID.
-        topic_id: TopicId [0..],
+        topic_id: TopicId [0..] [is Id],
         /// The topic name.
-        topic_name: Text [0..],
+        topic_name: Text [0..] [is Local],
         /// The partition indexes.
         partitions: Vec<i32> [0..],
     }

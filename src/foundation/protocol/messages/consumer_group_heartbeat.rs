@@ -12,7 +12,7 @@ message! {
     /// or -1 if it is unchanged since the last heartbeat.
     request ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest -> ConsumerGroupHeartbeatResponse {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The member ID, which the member generates and keeps for its lifetime (KIP-1082). In
         /// version 0 it may be empty when joining.
         member_id: Text [0..],
@@ -27,9 +27,9 @@ message! {
         /// partitions.
         rebalance_timeout_ms: i32 [0..] [or -1],
         /// The names of the subscribed topics.
-        subscribed_topic_names: Option<Vec<Text>> [0..] [null 0..],
+        subscribed_topic_names: Option<Vec<Text>> [0..] [null 0..] [is Local],
         /// The regular expression that the member subscribes to.
-        subscribed_topic_regex: Option<Text> [1..] [null 1..],
+        subscribed_topic_regex: Option<Text> [1..] [null 1..] [is Local],
         /// The server-side assignor that the member requests.
         server_assignor: Option<Text> [0..] [null 0..],
         /// The partitions that the member owns.
@@ -43,7 +43,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The member ID.
         member_id: Option<Text> [0..] [null 0..],
         /// The member epoch.
@@ -63,7 +63,7 @@ message! {
     /// A set of partitions of one topic.
     part TopicPartitions {
         /// The topic ID.
-        topic_id: TopicId [0..],
+        topic_id: TopicId [0..] [is Id],
         /// The partition indexes.
         partitions: Vec<i32> [0..],
     }

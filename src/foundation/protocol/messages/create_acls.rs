@@ -16,11 +16,11 @@ message! {
         /// The resource type: 2 for topic, 3 for group, 4 for cluster, 5 for transactional ID.
         resource_type: i8 [0..],
         /// The resource name.
-        resource_name: Text [0..],
+        resource_name: Text [0..] [is Local],
         /// The resource pattern type: 3 for literal, 4 for prefixed.
         resource_pattern_type: i8 [1..] [or 3],
         /// The principal that the ACL applies to.
-        principal: Text [0..],
+        principal: Text [0..] [is Local],
         /// The client host that the ACL applies to.
         host: Text [0..],
         /// The operation: 3 for read, 4 for write, and so on.
@@ -42,6 +42,6 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
     }
 }

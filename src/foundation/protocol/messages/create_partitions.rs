@@ -18,7 +18,7 @@ message! {
     /// A topic to add partitions to.
     part CreatePartitionsTopic {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The new total number of partitions.
         count: i32 [0..],
         /// The replica assignments of the new partitions, or null to let the broker choose.
@@ -42,10 +42,10 @@ message! {
     /// The result for one topic.
     part CreatePartitionsTopicResult {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
     }
 }

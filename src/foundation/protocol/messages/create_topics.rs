@@ -20,7 +20,7 @@ message! {
     /// A topic to create.
     part CreatableTopic {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The number of partitions, or -1 for the default.
         num_partitions: i32 [0..],
         /// The replication factor, or -1 for the default.
@@ -42,9 +42,9 @@ message! {
     /// A configuration entry.
     part CreatableTopicConfig {
         /// The config name.
-        name: Text [0..],
+        name: Text [0..] [is Plain],
         /// The config value, or null if it is unset or sensitive.
-        value: Option<Text> [0..] [null 0..],
+        value: Option<Text> [0..] [null 0..] [is Plain],
     }
 
     /// The results of creating the topics.
@@ -58,13 +58,13 @@ message! {
     /// The result for one topic.
     part CreatableTopicResult {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [7..] [ignorable],
+        topic_id: TopicId [7..] [ignorable] [is Id],
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [1..] [null 0..] [ignorable],
+        error_message: Option<Text> [1..] [null 0..] [ignorable] [is Message],
         /// The error that prevented `configs` from being returned, or 0.
         topic_config_error_code: ErrorCode [5..] [tag 0] [ignorable],
         /// The number of partitions of the topic, or -1 if it is not reported.
@@ -78,9 +78,9 @@ message! {
     /// A configuration entry of the new topic.
     part CreatableTopicConfigs {
         /// The config name.
-        name: Text [5..],
+        name: Text [5..] [is Plain],
         /// The config value, or null if it is unset or sensitive.
-        value: Option<Text> [5..] [null 5..],
+        value: Option<Text> [5..] [null 5..] [is Plain],
         /// Whether the config is read-only.
         read_only: bool [5..],
         /// The config source: 1 for topic, 2 and 3 for dynamic broker config, 4 for static broker

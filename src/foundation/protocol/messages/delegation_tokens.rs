@@ -12,7 +12,7 @@ message! {
         /// The principal type of the owner, or null if the client is the owner.
         owner_principal_type: Option<Text> [3..] [null 3..] [or Some(Text::default())],
         /// The name of the owner. Null or empty if the client is the owner.
-        owner_principal_name: Option<Text> [3..] [null 3..] [or Some(Text::default())],
+        owner_principal_name: Option<Text> [3..] [null 3..] [or Some(Text::default())] [is User],
         /// The other principals that may renew or expire the token.
         renewers: Vec<TokenPrincipal> [0..],
         /// The token's maximum lifetime in milliseconds, or -1 for the broker's maximum.
@@ -26,11 +26,11 @@ message! {
         /// The principal type of the owner.
         principal_type: Text [0..],
         /// The name of the owner.
-        principal_name: Text [0..],
+        principal_name: Text [0..] [is User],
         /// The principal type of the client that requested the token.
         token_requester_principal_type: Text [3..] [ignorable],
         /// The name of the client that requested the token.
-        token_requester_principal_name: Text [3..] [ignorable],
+        token_requester_principal_name: Text [3..] [ignorable] [is User],
         /// The time at which the token was created.
         issue_timestamp_ms: i64 [0..],
         /// The time at which the token expires unless it is renewed.
@@ -103,11 +103,11 @@ message! {
         /// The principal type of the owner.
         principal_type: Text [0..],
         /// The name of the owner.
-        principal_name: Text [0..],
+        principal_name: Text [0..] [is User],
         /// The principal type of the client that requested the token.
         token_requester_principal_type: Text [3..] [ignorable],
         /// The name of the client that requested the token.
-        token_requester_principal_name: Text [3..] [ignorable],
+        token_requester_principal_name: Text [3..] [ignorable] [is User],
         /// The time at which the token was created.
         issue_timestamp: i64 [0..],
         /// The time at which the token expires unless it is renewed.
@@ -127,6 +127,6 @@ message! {
         /// The principal type, which must be `User`.
         principal_type: Text [0..],
         /// The user name.
-        principal_name: Text [0..],
+        principal_name: Text [0..] [is User],
     }
 }

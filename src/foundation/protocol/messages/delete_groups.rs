@@ -8,7 +8,7 @@ message! {
     /// A request to delete groups.
     request DeleteGroups DeleteGroupsRequest -> DeleteGroupsResponse {
         /// The IDs of the groups to delete.
-        groups_names: Vec<Text> [0..],
+        groups_names: Vec<Text> [0..] [is Key],
     }
 
     /// The results of deleting the groups.
@@ -22,10 +22,10 @@ message! {
     /// The result for one group.
     part DeletableGroupResult {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [3..] [null 3..] [ignorable],
+        error_message: Option<Text> [3..] [null 3..] [ignorable] [is Message],
     }
 }

@@ -16,7 +16,7 @@ message! {
     /// A set of partitions of one topic.
     part DeleteRecordsTopic {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The requested partitions.
         partitions: Vec<DeleteRecordsPartition> [0..],
     }
@@ -40,7 +40,7 @@ message! {
     /// The results for one topic.
     part DeleteRecordsTopicResult {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The results for each partition.
         partitions: Vec<DeleteRecordsPartitionResult> [0..],
     }

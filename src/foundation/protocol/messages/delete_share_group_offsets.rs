@@ -10,7 +10,7 @@ message! {
     /// A request to delete a share group's offsets.
     request DeleteShareGroupOffsets DeleteShareGroupOffsetsRequest -> DeleteShareGroupOffsetsResponse {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The topics whose offsets are deleted.
         topics: Vec<DeleteShareGroupOffsetsRequestTopic> [0..],
     }
@@ -18,7 +18,7 @@ message! {
     /// One topic whose offsets are deleted.
     part DeleteShareGroupOffsetsRequestTopic {
         /// The topic name.
-        topic_name: Text [0..],
+        topic_name: Text [0..] [is Topic],
     }
 
     /// The results of the deletion.
@@ -28,7 +28,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The results for each topic.
         responses: Vec<DeleteShareGroupOffsetsResponseTopic> [0..],
     }
@@ -36,12 +36,12 @@ message! {
     /// The result for one topic.
     part DeleteShareGroupOffsetsResponseTopic {
         /// The topic name.
-        topic_name: Text [0..],
+        topic_name: Text [0..] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [0..],
+        topic_id: TopicId [0..] [is Id],
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
     }
 }

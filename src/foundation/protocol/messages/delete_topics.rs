@@ -12,7 +12,7 @@ message! {
         /// The topics to delete.
         topics: Vec<DeleteTopicState> [6..],
         /// The topic names.
-        topic_names: Vec<Text> [0..=5] [ignorable],
+        topic_names: Vec<Text> [0..=5] [ignorable] [is Topic],
         /// The request timeout in milliseconds.
         timeout_ms: i32 [0..],
     }
@@ -20,9 +20,9 @@ message! {
     /// A topic to delete, identified by name or by ID.
     part DeleteTopicState {
         /// The topic name.
-        name: Option<Text> [6..] [null 6..],
+        name: Option<Text> [6..] [null 6..] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [6..],
+        topic_id: TopicId [6..] [is Id],
     }
 
     /// The results of deleting the topics.
@@ -36,12 +36,12 @@ message! {
     /// The result for one topic.
     part DeletableTopicResult {
         /// The topic name.
-        name: Option<Text> [0..] [null 6..],
+        name: Option<Text> [0..] [null 6..] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [6..] [ignorable],
+        topic_id: TopicId [6..] [ignorable] [is Id],
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [5..] [null 5..] [ignorable],
+        error_message: Option<Text> [5..] [null 5..] [ignorable] [is Message],
     }
 }

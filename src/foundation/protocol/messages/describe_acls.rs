@@ -11,12 +11,12 @@ message! {
         /// transactional ID.
         resource_type_filter: i8 [0..],
         /// The resource name to match, or null to match any.
-        resource_name_filter: Option<Text> [0..] [null 0..],
+        resource_name_filter: Option<Text> [0..] [null 0..] [is Local],
         /// The pattern type to match: 1 for any, 2 for every pattern that matches the name, 3 for
         /// literal, 4 for prefixed.
         pattern_type_filter: i8 [1..] [or 3],
         /// The principal to match, or null to match any.
-        principal_filter: Option<Text> [0..] [null 0..],
+        principal_filter: Option<Text> [0..] [null 0..] [is Local],
         /// The client host to match, or null to match any.
         host_filter: Option<Text> [0..] [null 0..],
         /// The operation to match: 1 for any, 3 for read, 4 for write, and so on.
@@ -32,7 +32,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The resources that have matching ACLs.
         resources: Vec<DescribeAclsResource> [0..],
     }
@@ -42,7 +42,7 @@ message! {
         /// The resource type.
         resource_type: i8 [0..],
         /// The resource name.
-        resource_name: Text [0..],
+        resource_name: Text [0..] [is Local],
         /// The resource pattern type (literal or prefixed).
         pattern_type: i8 [1..] [or 3],
         /// The matching ACLs.
@@ -52,7 +52,7 @@ message! {
     /// The description of one ACL.
     part AclDescription {
         /// The principal that the ACL applies to.
-        principal: Text [0..],
+        principal: Text [0..] [is Local],
         /// The client host that the ACL applies to.
         host: Text [0..],
         /// The operation that the ACL allows or denies.

@@ -20,7 +20,7 @@ message! {
         /// The match type: 0 for an exact name, 1 for the default entity, 2 for any name.
         match_type: i8 [0..],
         /// The name to match if `match_type` is 0.
-        match_name: Option<Text> [0..] [null 0..],
+        match_name: Option<Text> [0..] [null 0..] [is Local],
     }
 
     /// The matching entities and their quotas.
@@ -30,7 +30,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The matching entities, or null on error.
         entries: Option<Vec<EntryData>> [0..] [null 0..] [or Some(Vec::new())],
     }
@@ -48,13 +48,13 @@ message! {
         /// The entity type: `user`, `client-id` or `ip`.
         entity_type: Text [0..],
         /// The entity name, or null for the default entity.
-        entity_name: Option<Text> [0..] [null 0..],
+        entity_name: Option<Text> [0..] [null 0..] [is Local],
     }
 
     /// A quota key and its value.
     part ValueData {
         /// The quota key, which names the limited resource.
-        key: Text [0..],
+        key: Text [0..] [is Plain],
         /// The quota value.
         value: f64 [0..],
     }

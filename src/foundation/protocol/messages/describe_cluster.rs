@@ -22,11 +22,11 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The endpoint type: 1 for brokers, 2 for controllers.
         endpoint_type: i8 [1..] [or 1],
         /// The cluster ID.
-        cluster_id: Text [0..],
+        cluster_id: Text [0..] [is Cluster],
         /// The ID of a broker that accepts admin requests.
         controller_id: i32 [0..] [or -1],
         /// The brokers in the cluster.

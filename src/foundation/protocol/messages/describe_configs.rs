@@ -20,7 +20,7 @@ message! {
         /// The resource type: 2 for topic, 4 for broker, 8 for broker logger.
         resource_type: i8 [0..],
         /// The resource name, which is a topic name or a broker ID.
-        resource_name: Text [0..],
+        resource_name: Text [0..] [is Resource resource_type],
         /// The config names to return, or null for all configs.
         configuration_keys: Option<Vec<Text>> [0..] [null 0..],
     }
@@ -38,11 +38,11 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The resource type: 2 for topic, 4 for broker, 8 for broker logger.
         resource_type: i8 [0..],
         /// The resource name, which is a topic name or a broker ID.
-        resource_name: Text [0..],
+        resource_name: Text [0..] [is Resource resource_type],
         /// The configuration entries.
         configs: Vec<DescribeConfigsResourceResult> [0..],
     }
@@ -50,9 +50,9 @@ message! {
     /// The description of one config entry.
     part DescribeConfigsResourceResult {
         /// The config name.
-        name: Text [0..],
+        name: Text [0..] [is Plain],
         /// The config value, or null if it is unset or sensitive.
-        value: Option<Text> [0..] [null 0..],
+        value: Option<Text> [0..] [null 0..] [is Plain],
         /// Whether the config is read-only.
         read_only: bool [0..],
         /// The config source: 1 for topic, 2 and 3 for dynamic broker config, 4 for static broker
@@ -72,9 +72,9 @@ message! {
     /// of precedence.
     part DescribeConfigsSynonym {
         /// The synonym's config name.
-        name: Text [1..],
+        name: Text [1..] [is Plain],
         /// The config value, or null if it is unset or sensitive.
-        value: Option<Text> [1..] [null 0..],
+        value: Option<Text> [1..] [null 0..] [is Plain],
         /// The config source of the synonym.
         source: i8 [1..],
     }

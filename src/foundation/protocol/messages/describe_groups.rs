@@ -10,7 +10,7 @@ message! {
     /// A request to describe groups.
     request DescribeGroups DescribeGroupsRequest -> DescribeGroupsResponse {
         /// The IDs of the groups to describe.
-        groups: Vec<Text> [0..],
+        groups: Vec<Text> [0..] [is Key],
         /// Whether to include the client's authorized operations on each group.
         include_authorized_operations: bool [3..],
     }
@@ -28,9 +28,9 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [6..] [null 6..],
+        error_message: Option<Text> [6..] [null 6..] [is Message],
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The group state: Empty, PreparingRebalance, CompletingRebalance, Stable or Dead.
         group_state: Text [0..],
         /// The group's protocol type.

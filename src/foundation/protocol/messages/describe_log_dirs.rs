@@ -14,7 +14,7 @@ message! {
     /// A set of partitions of one topic.
     part DescribableLogDirTopic {
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
         /// The partition indexes.
         partitions: Vec<i32> [0..],
     }
@@ -48,7 +48,7 @@ message! {
     /// The replicas of one topic in a data directory.
     part DescribeLogDirsTopic {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The results for each partition.
         partitions: Vec<DescribeLogDirsPartition> [0..],
     }

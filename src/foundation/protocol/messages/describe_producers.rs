@@ -14,7 +14,7 @@ message! {
     /// A set of partitions of one topic.
     part TopicRequest {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The partition indexes.
         partition_indexes: Vec<i32> [0..],
     }
@@ -30,7 +30,7 @@ message! {
     /// The results for one topic.
     part TopicResponse {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The results for each partition.
         partitions: Vec<PartitionResponse> [0..],
     }
@@ -42,7 +42,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The partition's active producers.
         active_producers: Vec<ProducerState> [0..],
     }

@@ -18,7 +18,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [2..] [null 2..] [ignorable],
+        error_message: Option<Text> [2..] [null 2..] [ignorable] [is Message],
         /// The results for each topic.
         topics: Vec<DescribeQuorumResponseTopic> [0..],
         /// The brokers that have replicas.
@@ -28,7 +28,7 @@ message! {
     /// A topic to describe.
     part DescribeQuorumRequestTopic {
         /// The topic name.
-        topic_name: Text [0..],
+        topic_name: Text [0..] [is Topic],
         /// The requested partitions.
         partitions: Vec<DescribeQuorumRequestPartition> [0..],
     }
@@ -42,7 +42,7 @@ message! {
     /// The results for one topic.
     part DescribeQuorumResponseTopic {
         /// The topic name.
-        topic_name: Text [0..],
+        topic_name: Text [0..] [is Topic],
         /// The results for each partition.
         partitions: Vec<DescribeQuorumResponsePartition> [0..],
     }
@@ -54,7 +54,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [2..] [null 2..] [ignorable],
+        error_message: Option<Text> [2..] [null 2..] [ignorable] [is Message],
         /// The broker ID of the leader, or -1 if it is unknown.
         leader_id: i32 [0..],
         /// The leader epoch.
@@ -72,7 +72,7 @@ message! {
         /// The broker ID of the replica.
         replica_id: i32 [0..],
         /// The ID of the replica's data directory.
-        replica_directory_id: TopicId [2..] [ignorable],
+        replica_directory_id: TopicId [2..] [ignorable] [is Plain],
         /// The last known log end offset of the replica, or -1 if it is unknown.
         log_end_offset: i64 [0..],
         /// The time of the last contact with the replica, in Unix milliseconds. It is -1 for the
@@ -94,7 +94,7 @@ message! {
     /// A listener of a broker.
     part DescribeQuorumListener {
         /// The listener's name.
-        name: Text [2..],
+        name: Text [2..] [is Plain],
         /// The listener's host.
         host: Text [2..],
         /// The listener's port.

@@ -17,7 +17,7 @@ message! {
     /// One group to describe.
     part DescribeShareGroupOffsetsRequestGroup {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The topics to describe, or null for all topics of the group.
         topics: Option<Vec<DescribeShareGroupOffsetsRequestTopic>> [0..] [null 0..] [or Some(Vec::new())],
     }
@@ -25,7 +25,7 @@ message! {
     /// The partitions of one topic to describe.
     part DescribeShareGroupOffsetsRequestTopic {
         /// The topic name.
-        topic_name: Text [0..],
+        topic_name: Text [0..] [is Topic],
         /// The partition indexes.
         partitions: Vec<i32> [0..],
     }
@@ -41,21 +41,21 @@ message! {
     /// The results for one group.
     part DescribeShareGroupOffsetsResponseGroup {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The results for each topic.
         topics: Vec<DescribeShareGroupOffsetsResponseTopic> [0..],
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
     }
 
     /// The results for one topic.
     part DescribeShareGroupOffsetsResponseTopic {
         /// The topic name.
-        topic_name: Text [0..],
+        topic_name: Text [0..] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [0..],
+        topic_id: TopicId [0..] [is Id],
         /// The results for each partition.
         partitions: Vec<DescribeShareGroupOffsetsResponsePartition> [0..],
     }
@@ -74,6 +74,6 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
     }
 }

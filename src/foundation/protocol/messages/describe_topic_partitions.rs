@@ -20,13 +20,13 @@ message! {
     /// A topic to describe.
     part TopicRequest {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
     }
 
     /// A pagination cursor: a position in the list of topics and partitions.
     part Cursor {
         /// The topic name.
-        topic_name: Text [0..],
+        topic_name: Text [0..] [is Topic],
         /// The partition index.
         partition_index: i32 [0..],
     }
@@ -46,9 +46,9 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The topic name.
-        name: Option<Text> [0..] [null 0..],
+        name: Option<Text> [0..] [null 0..] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [0..] [ignorable],
+        topic_id: TopicId [0..] [ignorable] [is Id],
         /// Whether the topic is internal.
         is_internal: bool [0..] [ignorable],
         /// The results for each partition.

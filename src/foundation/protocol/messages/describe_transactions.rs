@@ -8,7 +8,7 @@ message! {
     /// A request to describe transactional IDs.
     request DescribeTransactions DescribeTransactionsRequest -> DescribeTransactionsResponse {
         /// The transactional IDs to describe.
-        transactional_ids: Vec<Text> [0..],
+        transactional_ids: Vec<Text> [0..] [is Key],
     }
 
     /// The states of the requested transactional IDs.
@@ -24,7 +24,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The transactional ID.
-        transactional_id: Text [0..],
+        transactional_id: Text [0..] [is Key],
         /// The name of the transaction state.
         transaction_state: Text [0..],
         /// The transaction timeout in milliseconds.
@@ -42,7 +42,7 @@ message! {
     /// A set of partitions of one topic.
     part TopicData {
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
         /// The partition indexes.
         partitions: Vec<i32> [0..],
     }

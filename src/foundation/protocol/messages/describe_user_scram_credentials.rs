@@ -14,7 +14,7 @@ message! {
     /// A user to describe.
     part UserName {
         /// The user name.
-        name: Text [0..],
+        name: Text [0..] [is Local],
     }
 
     /// The SCRAM credentials of the requested users.
@@ -24,7 +24,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// One result for each user.
         results: Vec<DescribeUserScramCredentialsResult> [0..],
     }
@@ -32,11 +32,11 @@ message! {
     /// The SCRAM credentials of one user.
     part DescribeUserScramCredentialsResult {
         /// The user name.
-        user: Text [0..],
+        user: Text [0..] [is Local],
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The user's credentials.
         credential_infos: Vec<CredentialInfo> [0..],
     }

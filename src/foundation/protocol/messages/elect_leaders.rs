@@ -19,7 +19,7 @@ message! {
     /// A set of partitions of one topic.
     part TopicPartitions {
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
         /// The partition indexes.
         partitions: Vec<i32> [0..],
     }
@@ -37,7 +37,7 @@ message! {
     /// The results for one topic.
     part ReplicaElectionResult {
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
         /// The results for each partition.
         partition_result: Vec<PartitionResult> [0..],
     }
@@ -49,6 +49,6 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
     }
 }

@@ -8,7 +8,7 @@ message! {
     /// A request to commit or abort a transaction.
     request EndTxn EndTxnRequest -> EndTxnResponse {
         /// The transactional ID.
-        transactional_id: Text [0..],
+        transactional_id: Text [0..] [is Key],
         /// The producer ID.
         producer_id: i64 [0..],
         /// The producer epoch.

@@ -11,7 +11,7 @@ message! {
     /// A request to read records from partitions.
     request Fetch FetchRequest -> FetchResponse {
         /// The ID of the cluster that the request is intended for, if the sender knows it.
-        cluster_id: Option<Text> [12..] [null 12..] [tag 0] [ignorable],
+        cluster_id: Option<Text> [12..] [null 12..] [tag 0] [ignorable] [is Plain],
         /// The broker ID of the follower, or -1 for a consumer.
         replica_id: i32 [0..=14] [or -1],
         /// The identity of the follower, if the request comes from one.
@@ -49,9 +49,9 @@ message! {
     /// The partitions to fetch from one topic.
     part FetchTopic {
         /// The topic name.
-        topic: Text [0..=12] [ignorable],
+        topic: Text [0..=12] [ignorable] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [13..] [ignorable],
+        topic_id: TopicId [13..] [ignorable] [is Id],
         /// The partitions to fetch.
         partitions: Vec<FetchPartition> [0..],
     }
@@ -80,9 +80,9 @@ message! {
     /// The partitions of one topic to remove from the fetch session.
     part ForgottenTopic {
         /// The topic name.
-        topic: Text [7..=12] [ignorable],
+        topic: Text [7..=12] [ignorable] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [13..] [ignorable],
+        topic_id: TopicId [13..] [ignorable] [is Id],
         /// The partition indexes.
         partitions: Vec<i32> [7..],
     }
@@ -104,9 +104,9 @@ message! {
     /// The results for one topic.
     part FetchableTopicResponse {
         /// The topic name.
-        topic: Text [0..=12] [ignorable],
+        topic: Text [0..=12] [ignorable] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [13..] [ignorable],
+        topic_id: TopicId [13..] [ignorable] [is Id],
         /// The results for each partition.
         partitions: Vec<PartitionData> [0..],
     }

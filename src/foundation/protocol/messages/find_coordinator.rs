@@ -8,11 +8,11 @@ message! {
     /// A request to find the coordinators of one or more keys.
     request FindCoordinator FindCoordinatorRequest -> FindCoordinatorResponse {
         /// The group ID or transactional ID.
-        key: Text [0..=3],
+        key: Text [0..=3] [is Key],
         /// The key type: 0 for group, 1 for transactional ID, 2 for share group partition.
         key_type: i8 [1..],
         /// The group IDs or transactional IDs.
-        coordinator_keys: Vec<Text> [4..],
+        coordinator_keys: Vec<Text> [4..] [is Key],
     }
 
     /// The coordinators of the requested keys.
@@ -22,7 +22,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..=3],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [1..=3] [null 1..=3] [ignorable],
+        error_message: Option<Text> [1..=3] [null 1..=3] [ignorable] [is Message],
         /// The broker ID.
         node_id: i32 [0..=3],
         /// The broker's host name or IP address.
@@ -36,7 +36,7 @@ message! {
     /// One key's coordinator.
     part Coordinator {
         /// The group ID or transactional ID.
-        key: Text [4..],
+        key: Text [4..] [is Key],
         /// The broker ID.
         node_id: i32 [4..],
         /// The broker's host name or IP address.
@@ -46,6 +46,6 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [4..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [4..] [null 4..] [ignorable],
+        error_message: Option<Text> [4..] [null 4..] [ignorable] [is Message],
     }
 }

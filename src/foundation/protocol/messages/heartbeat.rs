@@ -9,7 +9,7 @@ message! {
     /// A heartbeat from a member of a classic group.
     request Heartbeat HeartbeatRequest -> HeartbeatResponse {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The generation that the member belongs to.
         generation_id: i32 [0..],
         /// The member ID.

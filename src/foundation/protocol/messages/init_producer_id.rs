@@ -8,7 +8,7 @@ message! {
     /// A request for a new producer ID, or to bump the epoch of an existing one.
     request InitProducerId InitProducerIdRequest -> InitProducerIdResponse {
         /// The transactional ID, or null if the producer is not transactional.
-        transactional_id: Option<Text> [0..] [null 0..],
+        transactional_id: Option<Text> [0..] [null 0..] [is Key],
         /// The transaction timeout in milliseconds, after which the broker aborts the transaction.
         transaction_timeout_ms: i32 [0..],
         /// The producer's current ID, or -1 if it has none.

@@ -10,7 +10,7 @@ message! {
     /// A request to join a group, with the protocols that the member supports.
     request JoinGroup JoinGroupRequest -> JoinGroupResponse {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The session timeout in milliseconds. The member is removed if it sends no heartbeat for
         /// this long.
         session_timeout_ms: i32 [0..],
@@ -26,13 +26,13 @@ message! {
         /// The protocols that the member supports, in order of preference.
         protocols: Vec<JoinGroupRequestProtocol> [0..],
         /// A human-readable reason for joining (KIP-800).
-        reason: Option<Text> [8..] [null 8..] [ignorable],
+        reason: Option<Text> [8..] [null 8..] [ignorable] [is Plain],
     }
 
     /// A protocol that a member supports.
     part JoinGroupRequestProtocol {
         /// The protocol name.
-        name: Text [0..],
+        name: Text [0..] [is Plain],
         /// The protocol-specific member metadata, which is passed to the group leader.
         metadata: Bytes [0..],
     }

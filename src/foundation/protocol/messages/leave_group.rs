@@ -9,7 +9,7 @@ message! {
     /// A request to remove members from a group.
     request LeaveGroup LeaveGroupRequest -> LeaveGroupResponse {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The member ID.
         member_id: Text [0..=2],
         /// The members to remove.
@@ -23,7 +23,7 @@ message! {
         /// The group instance ID of a static member, or null for a dynamic member.
         group_instance_id: Option<Text> [3..] [null 3..],
         /// A human-readable reason for leaving (KIP-800).
-        reason: Option<Text> [5..] [null 5..] [ignorable],
+        reason: Option<Text> [5..] [null 5..] [ignorable] [is Plain],
     }
 
     /// The results of removing the members.

@@ -10,7 +10,7 @@ message! {
     /// Describes the cluster links, or changes one.
     request OttlaLink OttlaLinkRequest -> OttlaLinkResponse {
         /// The change as JSON, or nothing to describe the links.
-        change: Bytes [0..],
+        change: Bytes [0..] [is Plain],
     }
 
     /// The response to [`OttlaLinkRequest`].
@@ -20,8 +20,8 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The description, or the outcome of the change, as JSON.
-        result: Bytes [0..],
+        result: Bytes [0..] [is Message],
     }
 }

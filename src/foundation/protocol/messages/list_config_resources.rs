@@ -24,7 +24,7 @@ message! {
     /// One resource.
     part ConfigResource {
         /// The resource name.
-        resource_name: Text [0..],
+        resource_name: Text [0..] [is Resource resource_type],
         /// The resource type.
         resource_type: i8 [1..] [or 16] [ignorable],
     }

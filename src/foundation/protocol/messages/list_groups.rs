@@ -26,7 +26,7 @@ message! {
     /// The summary of one group.
     part ListedGroup {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The group's protocol type.
         protocol_type: Text [0..],
         /// The group state.

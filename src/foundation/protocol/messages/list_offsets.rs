@@ -21,7 +21,7 @@ message! {
     /// The offsets to find in one topic.
     part ListOffsetsTopic {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The requested partitions.
         partitions: Vec<ListOffsetsPartition> [0..],
     }
@@ -48,7 +48,7 @@ message! {
     /// The offsets found in one topic.
     part ListOffsetsTopicResponse {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The results for each partition.
         partitions: Vec<ListOffsetsPartitionResponse> [0..],
     }

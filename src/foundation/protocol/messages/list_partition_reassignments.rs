@@ -16,7 +16,7 @@ message! {
     /// A topic to list reassignments for.
     part ListPartitionReassignmentsTopics {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The partition indexes.
         partition_indexes: Vec<i32> [0..],
     }
@@ -28,7 +28,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The topics that have reassignments in progress.
         topics: Vec<OngoingTopicReassignment> [0..],
     }
@@ -36,7 +36,7 @@ message! {
     /// The reassignments in progress for one topic.
     part OngoingTopicReassignment {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The partitions that are being reassigned.
         partitions: Vec<OngoingPartitionReassignment> [0..],
     }

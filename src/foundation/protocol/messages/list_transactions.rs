@@ -15,7 +15,7 @@ message! {
         /// (KIP-994).
         duration_filter: i64 [1..] [or -1],
         /// A regular expression that must match the whole transactional ID (KIP-1152).
-        transactional_id_pattern: Option<Text> [2..] [null 2..],
+        transactional_id_pattern: Option<Text> [2..] [null 2..] [is Local],
     }
 
     /// The list of matching transactional IDs.
@@ -33,7 +33,7 @@ message! {
     /// The summary of one transactional ID.
     part TransactionState {
         /// The transactional ID.
-        transactional_id: Text [0..],
+        transactional_id: Text [0..] [is Key],
         /// The producer ID.
         producer_id: i64 [0..],
         /// The name of the transaction state.

@@ -23,9 +23,9 @@ message! {
     /// A topic to describe, identified by name or by ID.
     part MetadataRequestTopic {
         /// The topic ID.
-        topic_id: TopicId [10..] [ignorable],
+        topic_id: TopicId [10..] [ignorable] [is Id],
         /// The topic name, or null if the topic is requested by ID.
-        name: Option<Text> [0..] [null 10..],
+        name: Option<Text> [0..] [null 10..] [is Topic],
     }
 
     /// The broker's view of the cluster metadata.
@@ -35,7 +35,7 @@ message! {
         /// The brokers in the cluster.
         brokers: Vec<MetadataResponseBroker> [0..],
         /// The cluster ID.
-        cluster_id: Option<Text> [2..] [null 2..] [ignorable],
+        cluster_id: Option<Text> [2..] [null 2..] [ignorable] [is Cluster],
         /// The ID of a broker that accepts admin requests.
         controller_id: i32 [1..] [or -1] [ignorable],
         /// The results for each topic.
@@ -64,9 +64,9 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The topic name, or null if the topic was requested by an unknown ID.
-        name: Option<Text> [0..] [null 12..],
+        name: Option<Text> [0..] [null 12..] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [10..] [ignorable],
+        topic_id: TopicId [10..] [ignorable] [is Id],
         /// Whether the topic is internal.
         is_internal: bool [1..] [ignorable],
         /// The results for each partition.

@@ -10,7 +10,7 @@ message! {
     /// A request to commit a group's offsets.
     request OffsetCommit OffsetCommitRequest -> OffsetCommitResponse {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The generation ID (classic group) or member epoch (consumer group, KIP-848), or -1 if
         /// the client is not a group member.
         generation_id_or_member_epoch: i32 [1..] [or -1] [ignorable],
@@ -27,9 +27,9 @@ message! {
     /// A set of partitions of one topic.
     part OffsetCommitRequestTopic {
         /// The topic name.
-        name: Text [0..=9] [ignorable],
+        name: Text [0..=9] [ignorable] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [10..] [ignorable],
+        topic_id: TopicId [10..] [ignorable] [is Id],
         /// The requested partitions.
         partitions: Vec<OffsetCommitRequestPartition> [0..],
     }
@@ -57,9 +57,9 @@ message! {
     /// The results for one topic.
     part OffsetCommitResponseTopic {
         /// The topic name.
-        name: Text [0..=9] [ignorable],
+        name: Text [0..=9] [ignorable] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [10..] [ignorable],
+        topic_id: TopicId [10..] [ignorable] [is Id],
         /// The results for each partition.
         partitions: Vec<OffsetCommitResponsePartition> [0..],
     }

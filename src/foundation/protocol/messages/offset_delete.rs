@@ -9,7 +9,7 @@ message! {
     /// A request to delete committed offsets.
     request OffsetDelete OffsetDeleteRequest -> OffsetDeleteResponse {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The requested topics.
         topics: Vec<OffsetDeleteRequestTopic> [0..],
     }
@@ -17,7 +17,7 @@ message! {
     /// A set of partitions of one topic.
     part OffsetDeleteRequestTopic {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The requested partitions.
         partitions: Vec<OffsetDeleteRequestPartition> [0..],
     }
@@ -41,7 +41,7 @@ message! {
     /// The results for one topic.
     part OffsetDeleteResponseTopic {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The results for each partition.
         partitions: Vec<OffsetDeleteResponsePartition> [0..],
     }

@@ -10,7 +10,7 @@ message! {
     /// A request for the committed offsets of one or more groups.
     request OffsetFetch OffsetFetchRequest -> OffsetFetchResponse {
         /// The group ID.
-        group_id: Text [0..=7],
+        group_id: Text [0..=7] [is Key],
         /// The requested topics, or null for all topics.
         topics: Option<Vec<OffsetFetchRequestTopic>> [0..=7] [null 2..=7] [or Some(Vec::new())],
         /// The groups to fetch offsets for.
@@ -23,7 +23,7 @@ message! {
     /// A set of partitions of one topic.
     part OffsetFetchRequestTopic {
         /// The topic name.
-        name: Text [0..=7],
+        name: Text [0..=7] [is Topic],
         /// The partition indexes.
         partition_indexes: Vec<i32> [0..=7],
     }
@@ -31,7 +31,7 @@ message! {
     /// The offsets to fetch for one group.
     part OffsetFetchRequestGroup {
         /// The group ID.
-        group_id: Text [8..],
+        group_id: Text [8..] [is Key],
         /// The ID of the requesting member, if the group uses the consumer protocol (KIP-848).
         member_id: Option<Text> [9..] [null 9..] [ignorable],
         /// The epoch of the requesting member, or -1.
@@ -43,9 +43,9 @@ message! {
     /// A set of partitions of one topic.
     part OffsetFetchRequestTopics {
         /// The topic name.
-        name: Text [8..=9] [ignorable],
+        name: Text [8..=9] [ignorable] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [10..] [ignorable],
+        topic_id: TopicId [10..] [ignorable] [is Id],
         /// The partition indexes.
         partition_indexes: Vec<i32> [8..],
     }
@@ -65,7 +65,7 @@ message! {
     /// The results for one topic.
     part OffsetFetchResponseTopic {
         /// The topic name.
-        name: Text [0..=7],
+        name: Text [0..=7] [is Topic],
         /// The results for each partition.
         partitions: Vec<OffsetFetchResponsePartition> [0..=7],
     }
@@ -87,7 +87,7 @@ message! {
     /// One group's offsets.
     part OffsetFetchResponseGroup {
         /// The group ID.
-        group_id: Text [8..],
+        group_id: Text [8..] [is Key],
         /// The results for each topic.
         topics: Vec<OffsetFetchResponseTopics> [8..],
         /// The error code, or 0 if there was no error.
@@ -97,9 +97,9 @@ message! {
     /// The results for one topic.
     part OffsetFetchResponseTopics {
         /// The topic name.
-        name: Text [8..=9] [ignorable],
+        name: Text [8..=9] [ignorable] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [10..] [ignorable],
+        topic_id: TopicId [10..] [ignorable] [is Id],
         /// The results for each partition.
         partitions: Vec<OffsetFetchResponsePartitions> [8..],
     }

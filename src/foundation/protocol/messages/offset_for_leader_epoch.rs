@@ -16,7 +16,7 @@ message! {
     /// A set of partitions of one topic.
     part OffsetForLeaderTopic {
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
         /// The requested partitions.
         partitions: Vec<OffsetForLeaderPartition> [0..],
     }
@@ -42,7 +42,7 @@ message! {
     /// The results for one topic.
     part OffsetForLeaderTopicResult {
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Topic],
         /// The results for each partition.
         partitions: Vec<EpochEndOffset> [0..],
     }

@@ -10,7 +10,7 @@ message! {
     /// A request to append record batches.
     request Produce ProduceRequest -> ProduceResponse {
         /// The transactional ID, or null if the producer is not transactional.
-        transactional_id: Option<Text> [3..] [null 3..],
+        transactional_id: Option<Text> [3..] [null 3..] [is Key],
         /// The required acknowledgments: 0 for none (no response is sent), 1 for the leader, -1 for
         /// a quorum.
         acks: i16 [0..],
@@ -23,9 +23,9 @@ message! {
     /// The batches for one topic.
     part TopicProduceData {
         /// The topic name.
-        name: Text [0..=12] [ignorable],
+        name: Text [0..=12] [ignorable] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [13..] [ignorable],
+        topic_id: TopicId [13..] [ignorable] [is Id],
         /// The batches, by partition.
         partition_data: Vec<PartitionProduceData> [0..],
     }
@@ -51,9 +51,9 @@ message! {
     /// The results for one topic.
     part TopicProduceResponse {
         /// The topic name.
-        name: Text [0..=12] [ignorable],
+        name: Text [0..=12] [ignorable] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [13..] [ignorable],
+        topic_id: TopicId [13..] [ignorable] [is Id],
         /// The results for each partition.
         partition_responses: Vec<PartitionProduceResponse> [0..],
     }
@@ -73,7 +73,7 @@ message! {
         /// The records that caused the batch to be rejected.
         record_errors: Vec<BatchIndexAndErrorMessage> [8..] [ignorable],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [8..] [null 8..] [ignorable],
+        error_message: Option<Text> [8..] [null 8..] [ignorable] [is Message],
         /// The current leader, set if the request was sent to a broker that is not the leader.
         current_leader: LeaderIdAndEpoch [10..] [tag 0],
     }
@@ -83,7 +83,7 @@ message! {
         /// The index of the record in its batch.
         batch_index: i32 [8..],
         /// The error message for the record.
-        batch_index_error_message: Option<Text> [8..] [null 8..],
+        batch_index_error_message: Option<Text> [8..] [null 8..] [is Message],
     }
 
     /// The current leader of a partition (KIP-951).

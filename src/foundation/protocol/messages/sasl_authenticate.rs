@@ -18,7 +18,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The SASL authentication bytes, as defined by the mechanism.
         auth_bytes: Bytes [0..],
         /// The time in milliseconds until the client must reauthenticate, or 0 if the session does

@@ -11,7 +11,7 @@ message! {
     /// A request to acknowledge records.
     request ShareAcknowledge ShareAcknowledgeRequest -> ShareAcknowledgeResponse {
         /// The group ID.
-        group_id: Option<Text> [0..] [null 0..],
+        group_id: Option<Text> [0..] [null 0..] [is Key],
         /// The member ID.
         member_id: Option<Text> [0..] [null 0..],
         /// The share session epoch: 0 opens a session, -1 closes it, and each other request adds
@@ -26,7 +26,7 @@ message! {
     /// The acknowledgements for one topic.
     part AcknowledgeTopic {
         /// The topic ID.
-        topic_id: TopicId [0..],
+        topic_id: TopicId [0..] [is Id],
         /// The acknowledgements for each partition.
         partitions: Vec<AcknowledgePartition> [0..],
     }
@@ -46,7 +46,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The time in milliseconds for which renewed records are locked.
         acquisition_lock_timeout_ms: i32 [2..] [ignorable],
         /// The results for each topic.
@@ -58,7 +58,7 @@ message! {
     /// The results for one topic.
     part ShareAcknowledgeTopicResponse {
         /// The topic ID.
-        topic_id: TopicId [0..],
+        topic_id: TopicId [0..] [is Id],
         /// The results for each partition.
         partitions: Vec<PartitionData> [0..],
     }
@@ -70,7 +70,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The current leader, if the request was sent to another broker.
         current_leader: LeaderIdAndEpoch [0..],
     }

@@ -11,7 +11,7 @@ message! {
     /// A request to acknowledge and acquire records.
     request ShareFetch ShareFetchRequest -> ShareFetchResponse {
         /// The group ID.
-        group_id: Option<Text> [0..] [null 0..],
+        group_id: Option<Text> [0..] [null 0..] [is Key],
         /// The member ID.
         member_id: Option<Text> [0..] [null 0..],
         /// The share session epoch: 0 opens a session, -1 closes it, and each other request adds
@@ -44,7 +44,7 @@ message! {
     /// The partitions to fetch from one topic.
     part FetchTopic {
         /// The topic ID.
-        topic_id: TopicId [0..],
+        topic_id: TopicId [0..] [is Id],
         /// The partitions.
         partitions: Vec<FetchPartition> [0..],
     }
@@ -71,7 +71,7 @@ message! {
     /// The partitions of one topic to remove from the session.
     part ForgottenTopic {
         /// The topic ID.
-        topic_id: TopicId [0..],
+        topic_id: TopicId [0..] [is Id],
         /// The partition indexes.
         partitions: Vec<i32> [0..],
     }
@@ -83,7 +83,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The time in milliseconds for which the acquired records are locked.
         acquisition_lock_timeout_ms: i32 [1..],
         /// The results for each topic.
@@ -95,7 +95,7 @@ message! {
     /// The results for one topic.
     part ShareFetchableTopicResponse {
         /// The topic ID.
-        topic_id: TopicId [0..],
+        topic_id: TopicId [0..] [is Id],
         /// The results for each partition.
         partitions: Vec<PartitionData> [0..],
     }
@@ -107,11 +107,11 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The error code of the acknowledgements, or 0 if there was no error.
         acknowledge_error_code: ErrorCode [0..],
         /// The error message of the acknowledgements, or null if there is none.
-        acknowledge_error_message: Option<Text> [0..] [null 0..],
+        acknowledge_error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The current leader, if the request was sent to another broker.
         current_leader: LeaderIdAndEpoch [0..],
         /// The batches that contain the acquired records. They may also contain other records.

@@ -9,7 +9,7 @@ message! {
     /// A request to describe share groups.
     request ShareGroupDescribe ShareGroupDescribeRequest -> ShareGroupDescribeResponse {
         /// The IDs of the groups to describe.
-        group_ids: Vec<Text> [0..],
+        group_ids: Vec<Text> [0..] [is Key],
         /// Whether to include the client's authorized operations on each group.
         include_authorized_operations: bool [0..],
     }
@@ -27,9 +27,9 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The group state: Empty, Stable or Dead.
         group_state: Text [0..],
         /// The group epoch, which increases when the members, their subscriptions or the subscribed
@@ -59,7 +59,7 @@ message! {
         /// The member's client host.
         client_host: Text [0..],
         /// The names of the subscribed topics.
-        subscribed_topic_names: Vec<Text> [0..],
+        subscribed_topic_names: Vec<Text> [0..] [is Local],
         /// The member's assignment.
         assignment: Assignment [0..],
     }

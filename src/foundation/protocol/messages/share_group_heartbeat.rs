@@ -11,7 +11,7 @@ message! {
     /// since the last heartbeat.
     request ShareGroupHeartbeat ShareGroupHeartbeatRequest -> ShareGroupHeartbeatResponse {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The member ID, which the member generates and keeps for its lifetime.
         member_id: Text [0..],
         /// The member epoch: 0 to join, or -1 to leave.
@@ -19,7 +19,7 @@ message! {
         /// The member's rack.
         rack_id: Option<Text> [0..] [null 0..],
         /// The names of the subscribed topics.
-        subscribed_topic_names: Option<Vec<Text>> [0..] [null 0..],
+        subscribed_topic_names: Option<Vec<Text>> [0..] [null 0..] [is Local],
     }
 
     /// The coordinator's response, with the member's epoch and assignment.
@@ -29,7 +29,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The member ID.
         member_id: Option<Text> [0..] [null 0..],
         /// The member epoch.

@@ -10,7 +10,7 @@ message! {
     /// A request to describe streams groups.
     request StreamsGroupDescribe StreamsGroupDescribeRequest -> StreamsGroupDescribeResponse {
         /// The group IDs.
-        group_ids: Vec<Text> [0..],
+        group_ids: Vec<Text> [0..] [is Key],
         /// Whether to return the operations that the client may perform on each group.
         include_authorized_operations: bool [0..],
         /// Whether to return the processors of each topology (KIP-1331).
@@ -30,9 +30,9 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The name of the group's state.
         group_state: Text [0..],
         /// The group epoch.
@@ -66,9 +66,9 @@ message! {
         /// The subtopology ID.
         subtopology_id: Text [0..],
         /// The user's topics that it reads.
-        source_topics: Vec<Text> [0..],
+        source_topics: Vec<Text> [0..] [is Local],
         /// The repartition topics that it writes.
-        repartition_sink_topics: Vec<Text> [0..],
+        repartition_sink_topics: Vec<Text> [0..] [is Local],
         /// The changelog topics of its state stores.
         state_changelog_topics: Vec<TopicInfo> [0..],
         /// The repartition topics that it reads.

@@ -10,7 +10,7 @@ message! {
     /// the last heartbeat.
     request StreamsGroupHeartbeat StreamsGroupHeartbeatRequest -> StreamsGroupHeartbeatResponse {
         /// The group ID, which is the application ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The member ID, which the member generates.
         member_id: Text [0..],
         /// The member epoch: 0 to join, -1 to leave, or -2 if a static member is leaving
@@ -53,7 +53,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The member ID.
         member_id: Text [0..],
         /// The member epoch.
@@ -95,13 +95,13 @@ message! {
         /// The subtopology ID.
         subtopology_id: Text [0..],
         /// The user's topics that it reads.
-        source_topics: Vec<Text> [0..],
+        source_topics: Vec<Text> [0..] [is Local],
         /// The patterns of the user's topics that it reads.
-        source_topic_regex: Vec<Text> [0..],
+        source_topic_regex: Vec<Text> [0..] [is Local],
         /// The changelog topics of its state stores.
         state_changelog_topics: Vec<TopicInfo> [0..],
         /// The repartition topics that it writes.
-        repartition_sink_topics: Vec<Text> [0..],
+        repartition_sink_topics: Vec<Text> [0..] [is Local],
         /// The repartition topics that it reads.
         repartition_source_topics: Vec<TopicInfo> [0..],
         /// The sets of its sources that must have equal partition counts.
@@ -121,7 +121,7 @@ message! {
     /// An internal topic of an application.
     part TopicInfo {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Local],
         /// The partition count, or 0 if the coordinator chooses it.
         partitions: i32 [0..],
         /// The replication factor, or 0 for the default.
@@ -133,9 +133,9 @@ message! {
     /// A config or a tag.
     part KeyValue {
         /// The name.
-        key: Text [0..],
+        key: Text [0..] [is Plain],
         /// The value.
-        value: Text [0..],
+        value: Text [0..] [is Plain],
     }
 
     /// The address at which an application instance serves interactive queries.
@@ -169,7 +169,7 @@ message! {
         /// One of the constants of [`Status`].
         status_code: i8 [0..],
         /// A description for the application's log.
-        status_detail: Text [0..],
+        status_detail: Text [0..] [is Message],
     }
 
     /// The source partitions of the tasks at one endpoint.
@@ -185,7 +185,7 @@ message! {
     /// A set of partitions of one topic.
     part TopicPartition {
         /// The topic name.
-        topic: Text [0..],
+        topic: Text [0..] [is Local],
         /// The partition indexes.
         partitions: Vec<i32> [0..],
     }

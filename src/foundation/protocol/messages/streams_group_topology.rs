@@ -10,7 +10,7 @@ message! {
     request StreamsGroupTopologyDescriptionUpdate StreamsGroupTopologyDescriptionUpdateRequest
         -> StreamsGroupTopologyDescriptionUpdateResponse {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The member ID.
         member_id: Text [0..],
         /// The version of the topology.
@@ -26,7 +26,7 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
     }
 
     /// The processors of a topology.
@@ -48,13 +48,13 @@ message! {
     /// A source, processor or sink.
     part Node {
         /// The node's name.
-        name: Text [0..],
+        name: Text [0..] [is Plain],
         /// 1 for a source, 2 for a processor, 3 for a sink.
         node_type: i8 [0..],
         /// The topics of a source.
-        source_topics: Vec<Text> [0..],
+        source_topics: Vec<Text> [0..] [is Local],
         /// The topic of a sink, if it is fixed.
-        sink_topic: Option<Text> [0..] [null 0..],
+        sink_topic: Option<Text> [0..] [null 0..] [is Local],
         /// The state stores of a processor.
         stores: Vec<Text> [0..],
         /// The names of the nodes that receive its output.

@@ -12,7 +12,7 @@ message! {
     /// assignments of all members.
     request SyncGroup SyncGroupRequest -> SyncGroupResponse {
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The generation that the member joined.
         generation_id: i32 [0..],
         /// The member ID.

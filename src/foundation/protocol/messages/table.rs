@@ -12,7 +12,7 @@ message! {
         /// A [`TableAction`].
         action: i8 [0..],
         /// The table's name.
-        table: Text [0..],
+        table: Text [0..] [is Topic],
         /// The timestamp before which rows expire.
         before_ms: i64 [0..],
         /// Whether a change is only checked.
@@ -26,9 +26,9 @@ message! {
         /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The error message, or null if there is none.
-        error_message: Option<Text> [0..] [null 0..],
+        error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The result as JSON.
-        result: Bytes [0..],
+        result: Bytes [0..] [is Message],
     }
 }
 

@@ -10,9 +10,9 @@ message! {
     /// A request to commit offsets that take effect only if the transaction commits.
     request TxnOffsetCommit TxnOffsetCommitRequest -> TxnOffsetCommitResponse {
         /// The transactional ID.
-        transactional_id: Text [0..],
+        transactional_id: Text [0..] [is Key],
         /// The group ID.
-        group_id: Text [0..],
+        group_id: Text [0..] [is Key],
         /// The producer ID.
         producer_id: i64 [0..],
         /// The producer epoch.
@@ -30,9 +30,9 @@ message! {
     /// A set of partitions of one topic.
     part TxnOffsetCommitRequestTopic {
         /// The topic name.
-        name: Text [0..=5] [ignorable],
+        name: Text [0..=5] [ignorable] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [6..] [ignorable],
+        topic_id: TopicId [6..] [ignorable] [is Id],
         /// The requested partitions.
         partitions: Vec<TxnOffsetCommitRequestPartition> [0..],
     }
@@ -60,9 +60,9 @@ message! {
     /// The results for one topic.
     part TxnOffsetCommitResponseTopic {
         /// The topic name.
-        name: Text [0..=5] [ignorable],
+        name: Text [0..=5] [ignorable] [is Topic],
         /// The topic ID.
-        topic_id: TopicId [6..] [ignorable],
+        topic_id: TopicId [6..] [ignorable] [is Id],
         /// The results for each partition.
         partitions: Vec<TxnOffsetCommitResponsePartition> [0..],
     }

@@ -30,7 +30,7 @@ message! {
     /// A set of partitions of one topic.
     part WritableTxnMarkerTopic {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The partition indexes.
         partition_indexes: Vec<i32> [0..],
     }
@@ -52,7 +52,7 @@ message! {
     /// The results for one topic.
     part WritableTxnMarkerTopicResult {
         /// The topic name.
-        name: Text [0..],
+        name: Text [0..] [is Topic],
         /// The results for each partition.
         partitions: Vec<WritableTxnMarkerPartitionResult> [0..],
     }

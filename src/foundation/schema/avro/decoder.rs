@@ -38,6 +38,38 @@ pub(super) fn decode(
     Decoder::<true, false>::run(types, root, payload, options, warnings)
 }
 
+/// Like [`decode`], but prints only these fields of a record. The others are only validated.
+pub(super) fn decode_fields(
+    types: &Types,
+    root: Id,
+    payload: &[u8],
+    options: DecodeOptions,
+    fields: &[&str],
+) -> Result<String, PayloadError> {
+    let mut warnings: [Warnings; 2] = Default::default();
+    let [first, second] = &mut warnings;
+    let Kind::Record(record) = &types[root].kind else {
+        return decode(types, root, payload, options, first);
+    };
+    let mut printer = Decoder::<true, false>::new(types, payload, options, first);
+    let mut skipper = Decoder::<false, false>::new(types, payload, options, second);
+    printer.out.reserve(64);
+    printer.print("{");
+    for field in &record.fields {
+        if fields.contains(&&*field.name) {
+            printer.reader = skipper.reader;
+            printer.print(if printer.out.len() > 1 { "," } else { "" });
+            printer.print_key(&field.name);
+            printer.value(field.id, 1)?;
+            skipper.reader = printer.reader;
+        } else {
+            skipper.value(field.id, 1)?;
+        }
+    }
+    printer.print("}");
+    check_end(skipper.reader, payload).map(|()| printer.out)
+}
+
 /// Decodes the value at the start of `reader`, and advances past it.
 pub(super) fn decode_next(
     types: &Types,

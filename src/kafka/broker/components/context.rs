@@ -84,6 +84,7 @@ impl BrokerComponents {
                 idle: Duration::from_secs(u64::from(limits.idle_seconds)),
                 frame: Duration::from_secs(u64::from(limits.frame_seconds)),
             },
+            tenants: server::tenants::Tenants::new(in_flight_bytes, size(limits.fetch_sessions)),
             request_memory: server::memory::RequestMemory::new(in_flight_bytes),
             sessions: server::handlers::fetch_session::FetchSessionCache::new(
                 size(limits.fetch_sessions),

@@ -284,7 +284,7 @@ impl Partitions {
         let version = controller.version();
         let mut deleted = compared.and_then(|compared| controller.names_since(compared));
         match &mut deleted {
-            Some(names) => names.retain(|name| controller.topic_id(name).is_none()),
+            Some(names) => names.retain(|name| controller.readable_id(name).is_none()),
             None if may_expire => {}
             None => return,
         }
@@ -293,7 +293,9 @@ impl Partitions {
             let catch_up = self.controller.catch_up();
             let forgetting = self
                 .coordinators
-                .expire_offsets(deleted, catch_up, move |topic| controller.topic_id(topic));
+                .expire_offsets(deleted, catch_up, move |topic| {
+                    controller.readable_id(topic)
+                });
             match tokio::time::timeout(OFFSET_EXPIRY_TIMEOUT, forgetting).await {
                 Ok(true) => {}
                 // The controller is leaderless or unreachable. The next round retries in one

@@ -7,8 +7,10 @@ use ottla_state::access::{
     Access, AccessChange, AclFilter, NAME_BYTES_MAX, Operation, Pattern, PatternFilter, Permission,
     ResourceType,
 };
+use ottla_state::access::{ENTRIES_MAX, TENANT_ENTRIES_MAX};
 use ottla_state::metadata::record::encode_entry;
 use ottla_state::metadata::{ClusterMetadata, ClusterVersion, Record};
+use ottla_state::tenants::Selection;
 
 use super::alter::{ApiError, change_failed, denied};
 use crate::call::Call;
@@ -52,7 +54,7 @@ pub(super) fn check_name(name: &str) -> Result<(), String> {
 /// Checks that security is enabled on this broker and that the client may perform `operation` on
 /// the cluster.
 pub(super) fn check_for_acls(call: &Call, operation: Operation) -> Result<(), ApiError> {
-    if !call.is_enforced && !call.context.security.is_configured {
+    if !call.is_enforced && !call.context.security.is_configured && call.namespace().is_empty() {
         let why = "This broker has no authorizer: every client may do everything.";
         return Err((ErrorCode::SECURITY_DISABLED, why.to_owned()));
     }
@@ -71,8 +73,15 @@ pub(super) async fn commit_access_changes<T>(
                 "Users, ACLs and quotas need a newer cluster version: run `ottla cluster upgrade`.";
             return Err((ErrorCode::UNSUPPORTED_VERSION, why.to_owned()));
         }
-        let (changes, value) = decide(controller.access())?;
-        let records: Vec<Record> = changes.iter().cloned().map(Record::Access).collect();
+        if !call.namespace().is_empty() && controller.tenants().get(call.namespace()).is_none() {
+            return Err(invalid("The tenant has been deleted."));
+        }
+        let (changes, value) = decide(controller.access_in(call.namespace()))?;
+        let records: Vec<Record> = changes
+            .iter()
+            .cloned()
+            .map(|it| Record::access_in(call.namespace(), it))
+            .collect();
         if records.len() > CHANGES_MAX || encode_entry(&records).len() > ENTRY_BYTES_MAX {
             let why = format!(
                 "A request may make at most {CHANGES_MAX} changes, totaling at most \
@@ -122,4 +131,35 @@ pub(super) fn filter(wire: &DeleteAclsFilter) -> Result<AclFilter, ApiError> {
         operation: any_or(wire.operation, Operation::from_code, entry)?,
         permission: any_or(wire.permission_type, Permission::from_code, entry)?,
     })
+}
+
+/// Returns the maximum number of ACLs in the client's tenant, and also of users and of quota entities.
+pub(super) fn entries_max(call: &Call) -> usize {
+    if call.namespace().is_empty() {
+        ENTRIES_MAX
+    } else {
+        TENANT_ENTRIES_MAX
+    }
+}
+
+/// Refuses a user's name that would never match the user whom it seems to name.
+pub(super) fn check_user(call: &Call, user: &str) -> Result<(), String> {
+    let Some((short, tenant)) = user.rsplit_once('@').filter(|_| call.has_tenants) else {
+        return Ok(());
+    };
+    match &call.tenant {
+        Some(own) if own.name() == tenant => Err(format!(
+            "Within tenant {tenant}, write {short:?} without @{tenant}. Only the login has that suffix."
+        )),
+        None if call
+            .context
+            .controller
+            .read(|it| !matches!(it.tenants().select(user), Selection::Default)) =>
+        {
+            Err(format!(
+                "{user:?} belongs to tenant {tenant}, whose admins manage its users, ACLs and quotas."
+            ))
+        }
+        _ => Ok(()),
+    }
 }

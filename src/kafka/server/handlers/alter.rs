@@ -80,8 +80,10 @@ pub(super) fn check_configs(
 ) -> Outcome {
     if resource_type == TOPIC {
         call.check_topic(operation, name)
-    } else {
+    } else if (resource_type, operation) == (BROKER, Operation::DescribeConfigs) {
         call.check_cluster(operation)
+    } else {
+        call.check_operator(operation)
     }
     .map_err(denied)
 }

@@ -9,9 +9,7 @@ use ottla_protocol::messages::alter_client_quotas::{
 };
 use ottla_protocol::messages::describe_client_quotas::EntityData;
 use ottla_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
-use ottla_state::access::{
-    Access, AccessChange, ENTRIES_MAX, Entity, EntityType, Operation, Quota, Rate,
-};
+use ottla_state::access::{Access, AccessChange, Entity, EntityType, Operation, Quota, Rate};
 
 use super::access::{self, check_name, invalid, too_many};
 use super::alter::{self, ApiError, Outcome, denied};
@@ -55,7 +53,11 @@ async fn alter(call: &Call, request: &AlterClientQuotasRequest) -> Result<Vec<Ou
     let mut wanted: Vec<QuotaAlteration> = request
         .entries
         .iter()
-        .map(|entry| parse_entry(entry).map_err(invalid))
+        .map(|entry| {
+            parse_entry(entry)
+                .and_then(|it| check_entity(call, &it.0).map(|()| it))
+                .map_err(invalid)
+        })
         .collect();
     let mut counts: BTreeMap<Entity, usize> = BTreeMap::new();
     wanted
@@ -84,8 +86,8 @@ async fn alter(call: &Call, request: &AlterClientQuotasRequest) -> Result<Vec<Ou
             .flatten()
             .filter(|(entity, _)| !known.0.contains_key(entity))
             .count();
-        if known.0.len() + new > ENTRIES_MAX {
-            Err(too_many("entities with quotas", ENTRIES_MAX))
+        if known.0.len() + new > access::entries_max(call) {
+            Err(too_many("entities with quotas", access::entries_max(call)))
         } else {
             Ok((changes, ()))
         }
@@ -179,4 +181,15 @@ fn rate(quota: Quota, op: &OpData) -> Result<Option<Rate>, String> {
         _ if op.value.fract() > 0.0 => Err(format!("{quota} cannot be a fractional value.")),
         _ => Ok(Some(rate)),
     }
+}
+
+fn check_entity(call: &Call, entity: &Entity) -> Result<(), String> {
+    if entity.contains_key(&EntityType::Ip) && !call.namespace().is_empty() {
+        return Err("A quota on an IP address applies before authentication, so only the operator can set one.".to_owned());
+    }
+    entity
+        .get(&EntityType::User)
+        .into_iter()
+        .flatten()
+        .try_for_each(|it| access::check_user(call, it))
 }

@@ -12,16 +12,14 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::value::Text;
 use ottla_security::scram;
-use ottla_state::access::{
-    Access, AccessChange, Credential, ENTRIES_MAX, NAME_BYTES_MAX, Operation, ScramHash,
-};
+use ottla_state::access::{Access, AccessChange, Credential, NAME_BYTES_MAX, Operation, ScramHash};
 
 use super::access::{self, check_name, too_many};
 use super::alter::{self, ApiError, Outcome, denied};
 use crate::call::Call;
 
 /// The requested change to a user's credential. `None` deletes the credential.
-type CredentialAlteration = Result<(ScramHash, Option<Credential>), ApiError>;
+pub(super) type CredentialAlteration = Result<(ScramHash, Option<Credential>), ApiError>;
 
 /// Handles one AlterUserScramCredentials request.
 pub async fn handle(
@@ -35,10 +33,21 @@ pub async fn handle(
             hash(&it.name, it.mechanism).map(|hash| (hash, None)),
         )
     });
-    let upsertions = request
-        .upsertions
-        .iter()
-        .map(|it| (&it.name, allowed.clone().and_then(|()| upsertion(call, it))));
+    let upsertions = request.upsertions.iter().map(|it| {
+        (
+            &it.name,
+            allowed
+                .clone()
+                .and_then(|()| access::check_user(call, &it.name).map_err(unacceptable))
+                .and_then(|()| {
+                    upsertion(
+                        it,
+                        call.namespace().is_empty()
+                            && call.context.security.has_password_of(&it.name),
+                    )
+                }),
+        )
+    });
     let mut wanted: BTreeMap<&Text, CredentialAlteration> = BTreeMap::new();
     for (user, one) in deletions.chain(upsertions) {
         let twice = (
@@ -52,7 +61,9 @@ pub async fn handle(
     }
 
     let outcomes = match allowed {
-        Ok(()) => access::commit_access_changes(call, |access| Ok(decide(access, &wanted))).await,
+        Ok(()) => {
+            access::commit_access_changes(call, |access| Ok(decide(call, access, &wanted))).await
+        }
         Err(why) => Err(why),
     };
     let outcomes = outcomes.unwrap_or_else(|why| vec![Err(why); wanted.len()]);
@@ -84,7 +95,11 @@ fn hash(user: &str, mechanism: i8) -> Result<ScramHash, ApiError> {
     ))
 }
 
-fn upsertion(call: &Call, wire: &ScramCredentialUpsertion) -> CredentialAlteration {
+/// `is_configured` tells whether the user's password is in the broker's configuration.
+pub(super) fn upsertion(
+    wire: &ScramCredentialUpsertion,
+    is_configured: bool,
+) -> CredentialAlteration {
     let (hash, iterations) = (
         hash(&wire.name, wire.mechanism)?,
         u32::try_from(wire.iterations).unwrap_or(0),
@@ -94,9 +109,7 @@ fn upsertion(call: &Call, wire: &ScramCredentialUpsertion) -> CredentialAlterati
         few if few < *Credential::ITERATIONS.start() => "Too few iterations",
         many if many > *Credential::ITERATIONS.end() => "Too many iterations",
         _ if wire.salt.len() > NAME_BYTES_MAX => "The salt is too long",
-        _ if call.context.security.has_password_of(&wire.name) => {
-            "This user's password is set by security.admin_password"
-        }
+        _ if is_configured => "This user's password is set by security.admin_password",
         _ => {
             return Ok((
                 hash,
@@ -112,6 +125,7 @@ fn upsertion(call: &Call, wire: &ScramCredentialUpsertion) -> CredentialAlterati
 }
 
 fn decide(
+    call: &Call,
     access: &Access,
     wanted: &BTreeMap<&Text, CredentialAlteration>,
 ) -> (Vec<AccessChange>, Vec<Outcome>) {
@@ -122,8 +136,8 @@ fn decide(
             let why = "Attempt to delete a user credential that does not exist";
             return Err((ErrorCode::RESOURCE_NOT_FOUND, why.to_owned()));
         }
-        if known.is_none() && access.users.len() + changes.len() >= ENTRIES_MAX {
-            return Err(too_many("users", ENTRIES_MAX));
+        if known.is_none() && access.users.len() + changes.len() >= access::entries_max(call) {
+            return Err(too_many("users", access::entries_max(call)));
         }
         changes.push(AccessChange::Credential(user.to_string(), hash, credential));
         Ok(())

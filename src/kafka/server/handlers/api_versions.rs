@@ -117,6 +117,12 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
         .iter()
         .any(|it| request.client_software_name.contains(it));
     call.session.is_librdkafka.store(is_librdkafka, Relaxed);
+    let wants_all_tenants = request
+        .client_software_version
+        .ends_with(ottla_protocol::extension::ALL_TENANTS_SUFFIX);
+    call.session
+        .wants_all_tenants
+        .store(wants_all_tenants, Relaxed);
     let is_admin_client = *request.client_software_name == *ADMIN_SOFTWARE_NAME;
     let extensions = ApiKey::ALL
         .iter()
@@ -169,7 +175,7 @@ fn check_destination(call: &Call, request: &ApiVersionsRequest) -> Result<(), Er
         (None, -1) => Ok(()),
         (None, _) | (_, -1) => Err(ErrorCode::INVALID_REQUEST),
         (Some(cluster), broker)
-            if cluster == call.context.cluster_id && broker == call.context.broker.0 =>
+            if is_this_cluster(call, cluster) && broker == call.context.broker.0 =>
         {
             Ok(())
         }
@@ -227,6 +233,12 @@ fn is_software_name(name: &str) -> bool {
                 && middle.iter().all(|byte| inner(*byte))
         }
     }
+}
+
+/// A client may name its tenant's cluster id before it has authenticated.
+fn is_this_cluster(call: &Call, cluster: &str) -> bool {
+    let own = &call.context.cluster_id;
+    cluster == own || (call.has_tenants && ottla_base::namespace::is_same_cluster(cluster, own))
 }
 
 #[cfg(test)]

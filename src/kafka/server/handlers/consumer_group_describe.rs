@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use ottla_base::namespace::local;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::consumer_group_describe::DescribedGroup;
 use ottla_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
@@ -42,7 +43,7 @@ fn sees_topics(call: &Call, group: &DescribedGroup) -> bool {
         .flat_map(|member| [&member.assignment, &member.target_assignment]);
     assignments
         .flat_map(|assignment| &assignment.topic_partitions)
-        .all(|topic| call.sees_topic(&topic.topic_name))
+        .all(|topic| call.sees_local_topic(&topic.topic_name))
 }
 
 async fn describe(call: &Call, id: &Text) -> DescribedGroup {
@@ -54,7 +55,7 @@ async fn describe(call: &Call, id: &Text) -> DescribedGroup {
     if let Err(code) = call.check_group(Operation::Describe, id) {
         return failed(code);
     }
-    if id.is_empty() {
+    if local(id).is_empty() {
         return failed(ErrorCode::INVALID_GROUP_ID);
     }
 

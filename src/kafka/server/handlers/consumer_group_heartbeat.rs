@@ -27,9 +27,9 @@ pub async fn handle(
 ) -> ConsumerGroupHeartbeatResponse {
     let mut topics = request.subscribed_topic_names.iter().flatten();
     let allowed = call.check_group(Operation::Read, &request.group_id);
-    if let Err(code) = allowed
-        .and_then(|()| topics.try_for_each(|name| call.check_topic(Operation::Describe, name)))
-    {
+    if let Err(code) = allowed.and_then(|()| {
+        topics.try_for_each(|name| call.check_topic(Operation::Describe, &call.qualify(name)))
+    }) {
         return error_response(code, None);
     }
     let names = [
@@ -88,7 +88,7 @@ pub async fn handle(
                 .as_mut()
                 .filter(|_| call.is_restricted())
             {
-                let name = |it: &TopicPartitions| call.context.controller.topic_name(it.topic_id);
+                let name = |it: &TopicPartitions| call.readable_name(it.topic_id);
                 assignment
                     .topic_partitions
                     .retain(|it| name(it).is_none_or(|name| call.sees_topic(&name)));
@@ -96,7 +96,7 @@ pub async fn handle(
             response
         }
         Ok(other) => panic!("unexpected coordinator response to ConsumerGroupHeartbeat: {other:?}"),
-        Err(code) => error_response(code, None),
+        Err(code) => error_response(code, group::explain(call, code)),
     }
 }
 
@@ -121,7 +121,7 @@ fn heartbeat(call: &Call, request: ConsumerGroupHeartbeatRequest) -> Heartbeat {
         )),
         client_host: format!("/{}", call.peer.ip()).into(),
         viewer: call.is_restricted().then(|| AclIdentity {
-            principal: principal.name().into(),
+            principal: principal.local_name().into(),
             address: call.peer.ip(),
         }),
     }

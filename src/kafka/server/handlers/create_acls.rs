@@ -3,7 +3,7 @@
 use ottla_protocol::messages::create_acls::{AclCreation, AclCreationResult};
 use ottla_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use ottla_state::access::{
-    Access, AccessChange, Acl, ENTRIES_MAX, Operation, Pattern, Permission, ResourceType,
+    Access, AccessChange, Acl, Operation, Pattern, Permission, ResourceType,
 };
 
 use super::access::{self, check_name, invalid, too_many};
@@ -32,7 +32,11 @@ async fn create(call: &Call, creations: &[AclCreation]) -> Result<Vec<Outcome>, 
     access::check_for_acls(call, Operation::Alter)?;
     let wanted: Vec<_> = creations
         .iter()
-        .map(|wire| acl(wire).map_err(invalid))
+        .map(|wire| {
+            access::check_user(call, &wire.principal)
+                .and_then(|()| acl(wire))
+                .map_err(invalid)
+        })
         .collect();
     let decide = |access: &Access| {
         let new = wanted
@@ -40,8 +44,8 @@ async fn create(call: &Call, creations: &[AclCreation]) -> Result<Vec<Outcome>, 
             .flatten()
             .filter(|acl| !access.acls.contains(acl));
         let changes: Vec<_> = new.cloned().map(AccessChange::AclAdded).collect();
-        if access.acls.count() + changes.len() > ENTRIES_MAX {
-            Err(too_many("ACLs", ENTRIES_MAX))
+        if access.acls.count() + changes.len() > access::entries_max(call) {
+            Err(too_many("ACLs", access::entries_max(call)))
         } else {
             Ok((changes, ()))
         }

@@ -20,12 +20,14 @@ use ottla_security::delegation::{TokenIssuer, digest_of};
 use ottla_state::access::{Operation, ResourceType};
 use ottla_state::clients::{ClientChange, DelegationToken};
 use ottla_state::metadata::{ClusterMetadata, ClusterVersion, Record};
+use ottla_state::tenants::Selection;
 use tokio::time::Instant;
 
 use super::access::check_name;
 use crate::call::Call;
 
 const USER: &str = "User";
+const TENANT_TOKENS_MAX: usize = 1_000;
 /// Every broker keeps all tokens in memory.
 const RENEWER_BYTES_MAX: usize = 2 << 10;
 /// How many tokens are described before other tasks and metadata changes get their turn.
@@ -71,11 +73,32 @@ fn issuer(call: &Call) -> Result<&TokenIssuer, ErrorCode> {
 /// manages only tokens with which it could do nothing more.
 fn manages(call: &Call, token: &DelegationToken) -> bool {
     let principal = &call.session.principal;
-    principal.is_super
+    call.is_super
         || match call.context.security.has_password_of(principal.user()) {
             true => token.owner == principal.user() && !token.is_of_admin,
             false => token.is_managed_by(principal.user()),
         }
+}
+
+/// Returns whether a user, named with its suffix, is in the client's tenant.
+fn is_in_tenant(call: &Call, user: &str) -> bool {
+    call.context.controller.read(|it| is_in(it, call, user))
+}
+
+fn is_in(metadata: &ClusterMetadata, call: &Call, user: &str) -> bool {
+    match metadata.tenants().select(user) {
+        Selection::Default => call.namespace().is_empty(),
+        Selection::Tenant(tenant) => tenant.settings.namespace == call.namespace(),
+        Selection::Deleted => false,
+    }
+}
+
+/// Returns the resource by which the ACLs of the client's tenant name one of its users.
+fn user_resource(call: &Call, user: &str) -> String {
+    let local = user
+        .rsplit_once('@')
+        .filter(|_| !call.namespace().is_empty());
+    format!("{USER}:{}", local.map_or(user, |it| it.0))
 }
 
 /// Returns `limit`, or `wanted` if it is positive and lower.
@@ -88,6 +111,9 @@ fn user_of(call: &Call, kind: &str, name: &str) -> Result<String, ErrorCode> {
         return Err(ErrorCode::INVALID_PRINCIPAL_TYPE);
     }
     check_name(name).map_err(|why| refuse(call, ErrorCode::INVALID_REQUEST, why))?;
+    if !is_in_tenant(call, name) {
+        return Err(ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED);
+    }
     Ok(name.to_owned())
 }
 
@@ -186,7 +212,7 @@ async fn issue(
         call.check(
             Operation::CreateTokens,
             ResourceType::User,
-            &format!("{USER}:{owner}"),
+            &user_resource(call, &owner),
         )?;
     }
     let renewers = request
@@ -227,7 +253,24 @@ async fn issue(
     };
 
     let capacity = commit(call, |metadata| {
-        let (expired, capacity) = metadata.clients().tokens.check_capacity(&token.owner, now);
+        if !is_in(metadata, call, &token.owner) {
+            return Err(ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED);
+        }
+        let tokens = &metadata.clients().tokens;
+        let (expired, mut capacity) = tokens.check_capacity(&token.owner, now);
+        if let Some(tenant) = &call.tenant {
+            let suffix = format!("@{}", tenant.name());
+            if tokens
+                .iter()
+                .filter(|it| it.owner.ends_with(&suffix) && !it.is_expired(now))
+                .count()
+                >= TENANT_TOKENS_MAX
+            {
+                capacity = Err(format!(
+                    "a tenant can have {TENANT_TOKENS_MAX} tokens: expire the unused ones"
+                ));
+            }
+        }
         let created = capacity
             .is_ok()
             .then(|| ClientChange::TokenSet(Box::new(token.clone())));
@@ -285,7 +328,11 @@ pub async fn expire(
 async fn set_expiry(call: &Call, hmac: &[u8], period: Option<i64>) -> Result<i64, ErrorCode> {
     let (issuer, digest, now) = (issuer(call)?, digest_of(hmac), call.context.clock.now());
     let changed = commit(call, |metadata| {
-        let token = metadata.clients().tokens.by_digest(&digest);
+        let token = metadata
+            .clients()
+            .tokens
+            .by_digest(&digest)
+            .filter(|it| is_in(metadata, call, &it.owner));
         let mut token = token.ok_or(ErrorCode::DELEGATION_TOKEN_NOT_FOUND)?.clone();
         if !manages(call, &token) {
             return Err(ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH);
@@ -350,7 +397,11 @@ async fn visible_tokens(
     };
     let allows = |operation, kind, name: &str| {
         let client = call.client();
-        controller.read(|it| it.access().acls.allows(client, operation, kind, name))
+        controller.read(|it| {
+            it.access_in(call.namespace())
+                .acls
+                .allows(client, operation, kind, name)
+        })
     };
     let is_visible = |token: &DelegationToken| {
         manages(call, token)
@@ -362,7 +413,7 @@ async fn visible_tokens(
             || allows(
                 Operation::DescribeTokens,
                 ResourceType::User,
-                &format!("{USER}:{}", token.owner),
+                &user_resource(call, &token.owner),
             )
     };
 
@@ -398,6 +449,7 @@ async fn visible_tokens(
         described.extend(
             tokens
                 .into_iter()
+                .filter(|it| is_in_tenant(call, &it.owner))
                 .filter(is_wanted)
                 .filter(is_visible)
                 .filter_map(describe),

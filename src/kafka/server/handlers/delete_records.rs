@@ -41,6 +41,12 @@ pub async fn handle(call: &Call, request: DeleteRecordsRequest) -> DeleteRecords
         let moves = stream::iter(asked.into_values()).map(async |asked| {
             let moved = match allowed {
                 Err(code) => Err(code),
+                Ok(())
+                    if id.is_none()
+                        && call.context.controller.readable_id(&topic.name).is_some() =>
+                {
+                    Err(ErrorCode::POLICY_VIOLATION)
+                }
                 Ok(()) if is_internal => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
                 Ok(()) => advance_log_start(call, id, &asked, deadline).await,
             };

@@ -71,12 +71,14 @@ pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsRe
     });
     let decide = |controller: &ClusterMetadata| {
         let mut records = Vec::new();
-        let resolved = order.iter().filter_map(|named| resolve(controller, named));
+        let resolved = order
+            .iter()
+            .filter_map(|named| resolve(call, controller, named));
         let mut references: HashMap<TopicId, usize> = HashMap::new();
         resolved.for_each(|topic| *references.entry(topic.id).or_default() += 1);
         let mut responses = Vec::with_capacity(order.len());
         for named in &order {
-            let outcome = decide_one(controller, named, counts[named] > 1, &references);
+            let outcome = decide_one(call, controller, named, counts[named] > 1, &references);
             responses.push(outcome.map(|(name, id, record)| {
                 records.push(record);
                 (name, id)
@@ -101,11 +103,7 @@ pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsRe
     };
     responses.extend(refusals.into_iter().map(|(named, why)| {
         let name = match named {
-            TopicRef::Id(id) => call
-                .context
-                .controller
-                .topic_name(id)
-                .filter(|name| call.sees_topic(name)),
+            TopicRef::Id(id) => call.readable_name(id).filter(|name| call.sees_topic(name)),
             _ => None,
         };
         let refused = result(call, &named, Err(why));
@@ -126,7 +124,7 @@ fn authorize_and_charge(call: &Call, named: &TopicRef) -> Outcome {
     let found = call
         .context
         .controller
-        .read(|it| resolve(it, named).map(|it| (it.name.clone(), it.partitions.len())));
+        .read(|it| resolve(call, it, named).map(|it| (it.name.clone(), it.partitions.len())));
     let (name, partitions) = match (named, found) {
         (_, Some(found)) => found,
         (TopicRef::Neither | TopicRef::Both(..), None) => return Ok(()),
@@ -149,10 +147,14 @@ fn authorize_and_charge(call: &Call, named: &TopicRef) -> Outcome {
     .map_err(denied)
 }
 
-fn resolve<'a>(controller: &'a ClusterMetadata, named: &TopicRef) -> Option<&'a Topic> {
+fn resolve<'a>(
+    call: &Call,
+    controller: &'a ClusterMetadata,
+    named: &TopicRef,
+) -> Option<&'a Topic> {
     match named {
         TopicRef::Name(name) => controller.topic(name),
-        TopicRef::Id(id) => controller.topic_by_id(*id),
+        TopicRef::Id(id) => controller.topic_by_id(*id).filter(|it| call.owns(&it.name)),
         TopicRef::Neither | TopicRef::Both(..) => None,
     }
 }
@@ -160,6 +162,7 @@ fn resolve<'a>(controller: &'a ClusterMetadata, named: &TopicRef) -> Option<&'a 
 type DeleteOutcome = Result<(Text, TopicId), ApiError>;
 
 fn decide_one(
+    call: &Call,
     controller: &ClusterMetadata,
     named: &TopicRef,
     is_repeated: bool,
@@ -175,7 +178,12 @@ fn decide_one(
         TopicRef::Id(_) if is_repeated => return Err(invalid("Duplicate topic id.")),
         TopicRef::Name(_) | TopicRef::Id(_) => {}
     }
-    let topic = resolve(controller, named).ok_or_else(|| {
+    let topic = resolve(call, controller, named).ok_or_else(|| {
+        if let TopicRef::Name(name) = named
+            && let Some(why) = controller.why_not_a_topic(name)
+        {
+            return (ErrorCode::POLICY_VIOLATION, why);
+        }
         let code = match named {
             TopicRef::Id(_) => ErrorCode::UNKNOWN_TOPIC_ID,
             _ => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,

@@ -11,7 +11,7 @@ use crate::context::Context;
 
 const HOUR_MS: u64 = 3_600_000;
 /// The Kafka authorizer whose rules Ottla follows.
-const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+pub(super) const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// A read-only config that can change while the broker runs.
 pub(super) struct DerivedConfig {

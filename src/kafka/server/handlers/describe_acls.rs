@@ -44,7 +44,7 @@ fn find_matching_acls(call: &Call, request: DescribeAclsRequest) -> Result<Vec<A
     })?;
     let mut found: Vec<Acl> = call.context.controller.read(|controller| {
         controller
-            .access()
+            .access_in(call.namespace())
             .acls
             .candidates(&filter)
             .filter(|acl| filter.matches(acl))

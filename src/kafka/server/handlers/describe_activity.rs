@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_base::ids::{Offset, PartitionId, TopicId};
+use ottla_base::ids::TopicId;
 use ottla_metrics::TrafficRates;
 use ottla_protocol::messages::activity::{
     ClientActivity, GroupActivity, TopicActivity, Traffic, TrafficSample,
@@ -17,6 +17,7 @@ use ottla_state::metadata::PartitionScope;
 use crate::call::Call;
 use crate::context::Context;
 use crate::group_lags::LagReport;
+use crate::partition_size;
 
 /// The number of replicas that are read before other tasks may run.
 const SLICE_SIZE: usize = 1024;
@@ -53,7 +54,7 @@ pub async fn handle(
         response.has_all_groups = lags.stats().left_out == 0;
     }
     if request.include_clients && call.may_cluster(Operation::Describe) {
-        response.clients = Some(describe_clients(context));
+        response.clients = Some(describe_clients(call));
     }
     response
 }
@@ -65,7 +66,16 @@ async fn describe_topics(
 ) -> Vec<TopicActivity> {
     let context = &call.context;
     let replicas = match names {
-        None => context.replicas.open(),
+        None if call.namespace().is_empty() => context.replicas.open(),
+        None => {
+            let own: Vec<_> = context
+                .controller
+                .read(|it| it.topics_in(call.namespace(), "").map(|it| it.id).collect());
+            let ids = own
+                .into_iter()
+                .flat_map(|topic| context.replicas.ids_in(&PartitionScope::topic(topic)));
+            ids.filter_map(|id| context.replicas.get(id)).collect()
+        }
         Some(names) => names
             .iter()
             .filter_map(|name| context.controller.topic_id(name))
@@ -110,59 +120,11 @@ async fn describe_topics(
     topics
 }
 
-/// Adds a partition's size and offsets to `topic`, if this broker reports the partition.
-fn add_partition(context: &Context, replica: &Replica, topic: &mut TopicActivity) {
-    let marks = replica.watermarks();
-    let end = match marks.term {
-        Some(_) => marks.high_watermark,
-        // A replica that is not serving may not know the high watermark.
-        None if reports_without_serving(context, replica.id()) => {
-            replica.log().state().log_end_offset
-        }
-        None => return,
-    };
-    topic.counted_partitions += 1;
-    topic.messages = topic
-        .messages
-        .saturating_add((end.0 - marks.log_start.0).max(0));
-    // A log that never had a record still has Raft entries, but users expect a size of zero.
-    if end > Offset(0) {
-        let size = i64::try_from(size_bytes(replica)).unwrap_or(i64::MAX);
-        topic.size_bytes = topic.size_bytes.saturating_add(size);
-    }
-}
-
-/// Returns whether this broker reports a partition that it does not serve. An idle partition may
-/// stay leaderless until a client uses it, and is then reported by its first live replica.
-fn reports_without_serving(context: &Context, id: PartitionId) -> bool {
-    if let Some((leader, _)) = context.node.leader_for_clients(id) {
-        return leader == context.broker;
-    }
-    let holders = context.controller.read(|controller| controller.holders(id));
-    holders.into_iter().find(|it| context.is_alive(*it)) == Some(context.broker)
-}
-
-/// Returns the size of a partition. Records that are both local and in the object store count once.
-fn size_bytes(replica: &Replica) -> u64 {
-    let is_tiered = replica.config().tiering.is_enabled;
-    let Some((_, view)) = is_tiered.then(|| replica.tiered_view()).flatten() else {
-        return replica.log().size_bytes();
-    };
-    let segments = replica.log().readable_segments();
-    let not_uploaded = segments.iter().map(|segment| {
-        let (first, end) = (segment.base_offset.0, segment.next_offset.0);
-        let offsets = |from: i64| u128::try_from(end - from).unwrap_or(0);
-        let bytes = u128::from(segment.size_bytes) * offsets(first.max(view.manifest.end));
-        u64::try_from(bytes / offsets(first).max(1)).unwrap_or(0)
-    });
-    view.manifest.bytes() + not_uploaded.sum::<u64>()
-}
-
 /// Adds the name and the configs to `topic`. Returns `None` if the topic has been deleted, or if
 /// the client may not describe it.
 fn name_topic(call: &Call, replica: &Replica, mut topic: TopicActivity) -> Option<TopicActivity> {
     (topic.name, topic.partition_count) = name_and_partitions(&call.context, replica.id().topic)?;
-    if !call.sees_topic(&topic.name) {
+    if !call.lists(&topic.name) || !call.sees_topic(&topic.name) {
         return None;
     }
     if call.may(Operation::DescribeConfigs, ResourceType::Topic, &topic.name) {
@@ -195,6 +157,7 @@ fn describe_groups(
     positions
         .filter(|((group, topic), _)| {
             topics.is_none_or(|topics| topics.contains(topic.as_str()))
+                && call.lists(group)
                 && call.may(Operation::Describe, ResourceType::Group, group)
                 && call.sees_topic(topic)
         })
@@ -207,13 +170,16 @@ fn describe_groups(
         .collect()
 }
 
-fn describe_clients(context: &Context) -> Vec<ClientActivity> {
-    let clients = context.metrics.traffic().busiest_clients(CLIENTS_MAX);
+fn describe_clients(call: &Call) -> Vec<ClientActivity> {
+    let mut clients = call.context.metrics.traffic().busiest_clients(usize::MAX);
+    let lists_all = call.lists_all_tenants();
+    clients.retain(|it| lists_all || call.owns(&it.name.principal));
+    clients.truncate(CLIENTS_MAX);
     clients
         .into_iter()
         .map(|client| ClientActivity {
             client_id: client.name.client_id.into(),
-            principal: client.name.principal.into(),
+            principal: ottla_base::namespace::local(&client.name.principal).into(),
             connections: i32::try_from(client.connections).unwrap_or(i32::MAX),
             traffic: traffic(client.rates),
         })
@@ -226,5 +192,13 @@ fn traffic(rates: TrafficRates) -> Traffic {
         produced_bytes: rates.produced_bytes,
         fetched_records: rates.fetched_records,
         fetched_bytes: rates.fetched_bytes,
+    }
+}
+
+fn add_partition(context: &Context, replica: &Replica, topic: &mut TopicActivity) {
+    if let Some(size) = partition_size::reported(context, replica) {
+        topic.counted_partitions += 1;
+        topic.messages = topic.messages.saturating_add(size.offsets);
+        topic.size_bytes = topic.size_bytes.saturating_add_unsigned(size.bytes);
     }
 }

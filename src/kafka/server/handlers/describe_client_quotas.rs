@@ -57,7 +57,7 @@ pub async fn handle(
     };
     let entries = call.context.controller.read(|controller| {
         controller
-            .access()
+            .access_in(call.namespace())
             .quotas
             .0
             .iter()

@@ -16,7 +16,7 @@ use ottla_state::access::Operation;
 use ottla_state::broker_config::{self, DynamicConfigs};
 use ottla_state::compaction_status;
 use ottla_state::metadata::configs::DRAIN;
-use ottla_state::metadata::names::check_name;
+use ottla_state::metadata::names::check_stored_name;
 use ottla_state::topic_config::{
     BrokerValues, ConfigType, ConfigValue, DEFINITIONS, Definition, Source, Values,
 };
@@ -27,6 +27,7 @@ use super::alter::{
 };
 use super::config_entry::{IncludeOptions, default_synonym, entry_of, synonym};
 use super::derived_configs::{self, DerivedConfig};
+use super::tenant_configs;
 use super::{broker_loggers, compaction, group_configs, report, subscription_configs};
 use crate::call::Call;
 use crate::configs::{BrokerConfig, DEFAULT_REPLICATION, default_replication_factor};
@@ -58,7 +59,9 @@ pub async fn handle(call: &Call, request: DescribeConfigsRequest) -> DescribeCon
         };
         let described = match resource.resource_type {
             TOPIC => allowed().and_then(|()| topic(call, &resource.resource_name, detail)),
-            BROKER => allowed().and_then(|()| broker(call, &resource, detail)),
+            BROKER => allowed()
+                .and_then(|()| broker(call, &resource, detail))
+                .map(|it| tenant_configs::of_broker(call, it)),
             BROKER_LOGGER => broker_loggers::describe(call, &resource.resource_name)
                 .map_err(|(code, message)| (code, Some(message))),
             CLIENT_METRICS => subscription_configs::describe(call, &resource.resource_name, detail)
@@ -117,7 +120,7 @@ fn result(
         // thousands of reports by adding leading zeros to the id.
         let is_this_broker = resource.resource_type == BROKER
             && *resource.resource_name == call.context.broker.0.to_string();
-        if is_this_broker && !error_code.is_error() {
+        if is_this_broker && !error_code.is_error() && call.namespace().is_empty() {
             configs.extend(report::describe(&call.context, &keys));
         }
     }
@@ -133,17 +136,18 @@ fn result(
 }
 
 fn topic(call: &Call, name: &str, detail: IncludeOptions) -> DescribeOutcome {
-    check_name(name)
+    check_stored_name(name)
         .map_err(controller_error)
         .map_err(|(code, message)| (code, Some(message)))?;
     let context = &call.context;
     let found = context.controller.read(|controller| {
-        let topic = controller.topic(name)?;
+        let topic = controller.readable(name)?;
+        let configs = tenant_configs::of_readable(topic);
         let broker = context.broker_values(controller);
         Some(
             DEFINITIONS
                 .iter()
-                .map(|definition| topic_entry(definition, &topic.configs, broker, detail))
+                .map(|definition| topic_entry(definition, &configs, broker, detail))
                 .collect(),
         )
     });
@@ -232,7 +236,7 @@ fn broker(
             };
             set.chain(
                 controller
-                    .access()
+                    .access_in(call.namespace())
                     .is_enforced
                     .then(|| entry(ENFORCE, on, ConfigType::Boolean, &[on], detail)),
             )

@@ -7,7 +7,7 @@ use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex};
 use ottla_protocol::messages::admin::{BrokerLoad, UnhealthyPartition, UnhealthyTopic};
 use ottla_protocol::messages::{OttlaDescribeHealthRequest, OttlaDescribeHealthResponse};
 use ottla_protocol::value::Text;
-use ottla_state::access::{Operation, ResourceType};
+use ottla_state::access::Operation;
 use ottla_state::metadata::ClusterMetadata;
 
 use super::topic_view::{self, TopicSlice};
@@ -29,11 +29,14 @@ pub async fn handle(
     } else {
         describe_partitions(call, &request).await
     };
-    if request.probe_links && call.check_cluster(Operation::Describe).is_ok() {
+    if request.probe_links && call.check_operator(Operation::Describe).is_ok() {
         call.context.node.probe_links().await;
     }
     add_brokers(&call.context, &mut response);
-    add_own_problems(&call.context, &mut response);
+    // A broker's problems can concern any tenant.
+    if call.namespace().is_empty() {
+        add_own_problems(&call.context, &mut response);
+    }
     response
 }
 
@@ -159,26 +162,35 @@ async fn describe_partitions(
     let health = context.health.get(version, Box::pin(scan(context))).await;
 
     let name = |topic: &TopicHealth| topic.name.clone();
-    if !call.is_restricted() {
+    let lists_all = call.lists_all_tenants();
+    if !call.is_restricted() && (lists_all || !call.has_tenants) {
         let mut response = health.total.clone();
         add_racks(context, true, &mut response);
         if request.include_topic_names {
             response.topic_names = health.topics.iter().map(name).collect();
+            add_views(call, &mut response.topic_names);
         }
         return response;
     }
 
     let mut visible = Vec::new();
-    for topics in health.topics.chunks(SLICE_SIZE) {
+    // The topics are sorted by name, so those of a tenant are adjacent.
+    let own = &health.topics[health
+        .topics
+        .partition_point(|it| *it.name < *call.namespace())..];
+    let own = &own[..own.partition_point(|it| it.name.starts_with(call.namespace()))];
+    for topics in own.chunks(SLICE_SIZE) {
         context.controller.read(|controller| {
-            let (acls, client) = (&controller.access().acls, call.client());
-            visible.extend(topics.iter().filter(|topic| {
-                acls.allows(
-                    client,
-                    Operation::Describe,
-                    ResourceType::Topic,
-                    &topic.name,
-                )
+            visible.extend(topics.iter().filter(|topic| match call.owns(&topic.name) {
+                true => {
+                    !call.is_restricted()
+                        || controller.allows_on_topic(
+                            call.client(),
+                            Operation::Describe,
+                            &topic.name,
+                        )
+                }
+                false => lists_all,
             }));
         });
     }
@@ -186,6 +198,7 @@ async fn describe_partitions(
     add_racks(context, visible.len() == health.topics.len(), &mut response);
     if request.include_topic_names {
         response.topic_names = visible.into_iter().map(name).collect();
+        add_views(call, &mut response.topic_names);
     }
     response
 }
@@ -222,7 +235,7 @@ fn read_slices(
     let (mut slices, mut left) = (Vec::new(), SLICE_SIZE);
     for topic in controller.topics_from(name) {
         let from = if topic.name == name { first.0 } else { 0 };
-        let slice = TopicSlice::of(controller, topic, from.try_into().unwrap_or(0), left);
+        let slice = TopicSlice::of(controller, topic.into(), from.try_into().unwrap_or(0), left);
         left -= slice.partitions.len();
         let next = slice.next.map(|next| (slice.name.clone(), next));
         slices.push(slice);
@@ -307,5 +320,22 @@ impl BrokerLoads {
             total.leaders += load.leaders;
             total.replicas += load.replicas;
         }
+    }
+}
+
+/// Adds the views that the client can read like topics.
+fn add_views(call: &Call, names: &mut Vec<Text>) {
+    let (count, views) = (
+        names.len(),
+        call.context.controller.read(|it| {
+            let views = it
+                .views_in(call.namespace(), "")
+                .filter(|view| it.topic_by_id(view.source).is_some());
+            Vec::from_iter(views.map(|it| Text::from(&*it.name)))
+        }),
+    );
+    names.extend(views.into_iter().filter(|it| call.sees_topic(it)));
+    if names.len() > count {
+        names.sort();
     }
 }

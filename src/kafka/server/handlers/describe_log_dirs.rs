@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_base::ids::{PartitionId, PartitionIndex, TopicId};
+use ottla_base::scope::PartitionScope;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_log_dirs::{
     DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -38,7 +39,7 @@ pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLog
     let context = &call.context;
     let SelectedPartitions { names, held } = request
         .topics
-        .map_or_else(|| all(context), |topics| named(context, topics));
+        .map_or_else(|| all(call), |topics| named(context, topics));
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
     for (id, held) in held {
         let (HostedPartition::Online(replica), Some(name)) = (held, names.get(&id.topic)) else {
@@ -71,7 +72,8 @@ pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLog
         Ok(Err(_)) | Err(_) => (ErrorCode::KAFKA_STORAGE_ERROR, 0, 0),
     };
     let bytes = |bytes: u64| {
-        if error_code.is_error() {
+        // The disk is shared, so its figures reveal what other tenants store.
+        if error_code.is_error() || !call.namespace().is_empty() {
             -1
         } else {
             i64::try_from(bytes).unwrap_or(i64::MAX)
@@ -101,7 +103,22 @@ struct SelectedPartitions {
     held: Vec<(PartitionId, HostedPartition)>,
 }
 
-fn all(context: &Context) -> SelectedPartitions {
+fn all(call: &Call) -> SelectedPartitions {
+    let context = &call.context;
+    if !call.namespace().is_empty() {
+        let names: BTreeMap<TopicId, Text> = context.controller.read(|it| {
+            it.topics_in(call.namespace(), "")
+                .map(|it| (it.id, it.name.as_str().into()))
+                .collect()
+        });
+        let ids = names
+            .keys()
+            .flat_map(|it| context.replicas.ids_in(&PartitionScope::topic(*it)));
+        let held = ids
+            .filter_map(|id| Some((id, context.replicas.held(id)?)))
+            .collect();
+        return SelectedPartitions { names, held };
+    }
     let names = context.controller.read(|controller| {
         controller
             .topics()

@@ -13,7 +13,7 @@ use ottla_protocol::messages::describe_producers::{
 use ottla_protocol::value::Text;
 use ottla_replica::Replica;
 use ottla_state::access::Operation;
-use ottla_state::metadata::names::check_name;
+use ottla_state::metadata::names::check_stored_name;
 
 use crate::call::Call;
 use crate::error;
@@ -57,7 +57,7 @@ pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeP
 
 fn failed(topic: &str, code: ErrorCode) -> PartitionResponse {
     let (error_code, message) = match code {
-        _ if check_name(topic).is_err() => (
+        _ if check_stored_name(topic).is_err() => (
             ErrorCode::INVALID_TOPIC_EXCEPTION,
             Some("No topic can have this name."),
         ),

@@ -10,7 +10,8 @@ use ottla_protocol::messages::describe_topic_partitions::{
 use ottla_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 use ottla_protocol::value::Text;
 use ottla_state::access::{Operation, ResourceType};
-use ottla_state::metadata::names::{check_name, is_internal};
+use ottla_state::metadata::Readable;
+use ottla_state::metadata::names::{check_stored_name, is_internal};
 
 use super::topic_view::{self, TopicSlice};
 use crate::call::Call;
@@ -51,18 +52,20 @@ pub async fn handle(
         .unwrap_or(0)
     };
     if wants_all {
+        let lists_all = call.lists_all_tenants();
         let views: Vec<TopicSlice> = call.context.controller.read(|controller| {
-            let (acls, client) = (&controller.access().acls, call.client());
             let is_seen = |name: &str| {
                 !call.is_restricted()
-                    || acls.allows(client, Operation::Describe, ResourceType::Topic, name)
+                    || !call.owns(name)
+                    || controller.allows_on_topic(call.client(), Operation::Describe, name)
+            };
+            let listed: Box<dyn Iterator<Item = Readable<'_>>> = match lists_all {
+                true => Box::new(controller.topics_from(&cursor_name).map(Readable::from)),
+                false => Box::new(controller.readables_in(call.namespace(), &cursor_name)),
             };
             let (mut views, mut left) = (Vec::new(), limit);
-            for topic in controller
-                .topics_from(&cursor_name)
-                .filter(|topic| is_seen(&topic.name))
-            {
-                let view = TopicSlice::of(controller, topic, start(&topic.name), left);
+            for topic in listed.filter(|topic| is_seen(topic.name)) {
+                let view = TopicSlice::of(controller, topic, start(topic.name), left);
                 // The first topic after a full page is only needed for the next cursor.
                 let is_last = left == 0;
                 left -= view.partitions.len();
@@ -90,7 +93,7 @@ pub async fn handle(
             }
             match call.context.controller.read(|controller| {
                 controller
-                    .topic(&name)
+                    .readable(&name)
                     .map(|topic| TopicSlice::of(controller, topic, start(&name), page.left))
             }) {
                 Some(view) => page.add(call, view),
@@ -115,10 +118,11 @@ fn add_states(call: &Call, topics: &mut [DescribeTopicPartitionsResponseTopic]) 
     let mut by_id: Vec<_> = topics.iter_mut().collect();
     by_id.sort_unstable_by_key(|topic| topic.topic_id);
     for topic in by_id {
+        let source = call.context.controller.source_of(topic.topic_id);
         for it in &mut topic.partitions {
             let stands = topic_view::partition(
                 &call.context,
-                topic.topic_id,
+                source,
                 PartitionIndex(it.partition_index),
                 &it.replica_nodes,
             );
@@ -146,7 +150,7 @@ fn invalid(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsR
 fn unknown(call: &Call, name: Text) -> DescribeTopicPartitionsResponseTopic {
     let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
     DescribeTopicPartitionsResponseTopic {
-        error_code: if check_name(&name).is_ok() {
+        error_code: if check_stored_name(&name).is_ok() {
             unknown
         } else {
             ErrorCode::INVALID_TOPIC_EXCEPTION

@@ -39,7 +39,7 @@ pub async fn handle(
         .iter()
         .for_each(|user| *counts.entry(&user.name).or_default() += 1);
     let results = call.context.controller.read(|controller| {
-        let users = &controller.access().users;
+        let users = &controller.access_in(call.namespace()).users;
         match counts.is_empty() {
             true => users.keys().map(|user| describe(users, user, 1)).collect(),
             false => counts

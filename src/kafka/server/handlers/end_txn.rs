@@ -4,7 +4,6 @@
 use bytes::Bytes;
 use ottla_base::ids::ProducerIdentity;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::frame::decode_request;
 use ottla_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 use ottla_state::access::Operation;
 use ottla_state::transactions::{Request, TxnResponse};
@@ -23,7 +22,7 @@ const V2_FROM: i16 = 5;
 /// # Errors
 /// Fails if the request body is malformed.
 pub async fn handle(call: &Call, body: Bytes) -> Result<ReplySlot, ConnectionError> {
-    let request = decode_request::<EndTxnRequest>(body, call.version())?;
+    let request = call.decode::<EndTxnRequest>(body)?;
     let end = Request::End {
         producer: ProducerIdentity::new(request.producer_id, request.producer_epoch),
         commits: request.committed,

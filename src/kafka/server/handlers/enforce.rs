@@ -20,7 +20,7 @@ pub(super) async fn set(call: &Call, value: &str, validate_only: bool) -> Outcom
         .parse()
         .map_err(|_| invalid(format!("{ENFORCE} must be true or false.")))?;
     let decide = |access: &Access| {
-        if is_on && !has_administrator(call, access) {
+        if is_on && call.namespace().is_empty() && !has_administrator(call, access) {
             let why = "Enforcing ACLs would leave no user able to change them. Authenticate as a \
                        super user or as a user with Alter on the cluster. To get a super user, \
                        add a SASL listener and set security.admin_password.";

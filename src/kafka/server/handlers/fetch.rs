@@ -13,6 +13,7 @@
 mod messages;
 mod partition;
 mod read;
+mod scan;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +21,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::frame::decode_request;
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_replica::RepairWait;
 use ottla_replica::watermarks::ReadyList;
@@ -53,7 +53,7 @@ pub async fn handle(
     memory: &mut MemoryPermit,
     closed: watch::Receiver<bool>,
 ) -> Result<ReplySlot, ConnectionError> {
-    let request = decode_request::<FetchRequest>(body, call.version())?;
+    let request = call.decode::<FetchRequest>(body)?;
     let partitions = request
         .topics
         .iter()
@@ -79,7 +79,7 @@ async fn execute_fetch(
         call.is_enforced = call
             .context
             .controller
-            .read(|controller| controller.access().is_enforced);
+            .read(|it| it.access_in(call.namespace()).is_enforced);
         max_wait = max_wait.min(SECURED_WAIT_MS_MAX);
     }
 
@@ -94,10 +94,9 @@ async fn execute_fetch(
 
     let context = Arc::clone(&call.context);
     let rack = RackFetch::new(&context, &request, now).filter(|_| !is_replica);
-    let (ticket, wanted) = match context
-        .sessions
-        .start(to_session_request(&call, request), now)
-    {
+    let tenant = call.session.tenant().cloned();
+    let sessions = tenant.as_ref().map_or(&context.sessions, |it| &it.sessions);
+    let (ticket, wanted) = match sessions.start(to_session_request(&call, request), now) {
         Ok(begun) => begun,
         Err(error_code) => {
             context.metrics.error(call.header.api.key(), error_code.0);
@@ -143,10 +142,7 @@ async fn execute_fetch(
     } = fetch;
     call.charge(Quota::FetchedBytes, bytes);
 
-    let finished =
-        context
-            .sessions
-            .finish_tracked(ticket, into_results(parts), tracker, Instant::now());
+    let finished = sessions.finish_tracked(ticket, into_results(parts), tracker, Instant::now());
     for answer in finished
         .answers
         .iter()
@@ -174,8 +170,9 @@ pub(super) fn bytes_max(call: &Call) -> usize {
         reason = "a rate is positive, and the cast saturates"
     )]
     let by_quota = call
-        .bucket(Quota::FetchedBytes)
-        .map(|bucket| bucket.per_second() as usize);
+        .buckets(Quota::FetchedBytes)
+        .map(|bucket| bucket.per_second() as usize)
+        .min();
     call.context
         .limits
         .fetch_bytes
@@ -378,7 +375,7 @@ impl Fetch {
             && !matches!(part.place, PartitionLocation::Here(_))
         {
             // The replica was closed during the wait, so end the wait as a failed read would.
-            let id = partition_id(topic, &part.key);
+            let id = partition_id(self.call.context.controller.source_of(topic), &part.key);
             part.place = PartitionLocation::Unserved;
             part.data = failed(&self.call, id, ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }

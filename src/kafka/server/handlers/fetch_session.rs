@@ -144,6 +144,7 @@ pub struct FetchSessionCache {
 #[derive(Debug)]
 struct Cache {
     slots: usize,
+    partitions_max: usize,
     random: StdRng,
     sessions: BTreeMap<i32, CacheEntry>,
     /// The session ids, least recently used first. Every client without a session asks for one in
@@ -209,10 +210,16 @@ impl FetchSessionCache {
     /// Creates a cache for up to `slots` sessions. `seed` seeds the generator for session ids.
     #[must_use]
     pub fn new(slots: usize, seed: u64) -> Self {
+        Self::for_tenant(slots, 1, seed)
+    }
+
+    /// Creates a cache for one `share` of the partitions that a broker's sessions may have.
+    pub(crate) fn for_tenant(slots: usize, share: usize, seed: u64) -> Self {
         let random = StdRng::seed_from_u64(seed);
         Self {
             cache: RwLock::new(Cache {
                 slots,
+                partitions_max: PARTITIONS_MAX / share,
                 random,
                 sessions: BTreeMap::new(),
                 by_last_use: BTreeSet::new(),
@@ -381,7 +388,7 @@ impl Cache {
             self.partitions.fetch_sub(before - size, Relaxed);
         } else if size > before {
             let added = size - before;
-            if self.partitions.fetch_add(added, Relaxed) + added > PARTITIONS_MAX {
+            if self.partitions.fetch_add(added, Relaxed) + added > self.partitions_max {
                 return Ok(SessionUpdate::TooLarge);
             }
         }
@@ -431,7 +438,7 @@ impl Cache {
     /// Returns whether a new session of this size is refused without an attempt to evict another.
     fn refuses(&self, partitions: usize, now: Instant) -> bool {
         let is_repeated = |(at, size)| now.duration_since(at) < REFUSAL_TIME && partitions <= size;
-        self.partitions.load(Relaxed) + partitions > PARTITIONS_MAX
+        self.partitions.load(Relaxed) + partitions > self.partitions_max
             || (self.sessions.len() >= self.slots && self.refused.is_some_and(is_repeated))
     }
 

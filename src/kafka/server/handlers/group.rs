@@ -3,16 +3,20 @@
 use std::collections::HashMap;
 
 use ottla_base::ids::{BASE64_URL, PartitionId, TopicId};
+use ottla_base::namespace::local;
 use ottla_coordinator::{GroupRound, MetadataStatus};
+use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::value::Text;
 use ottla_state::access::Operation;
 use ottla_state::groups::{GroupResponse, Ticket};
 use ottla_state::metadata::CoordinatorKind;
+use ottla_state::tenants::Limit;
 use rand::Rng;
 use uuid::Uuid;
 
 use crate::call::Call;
+use crate::tenant_usage;
 
 /// The maximum length of a group instance id, and the length to which client ids are truncated.
 /// Kafka clients allow 249 characters.
@@ -27,7 +31,7 @@ impl TopicNameCache {
     pub(super) fn of(&mut self, call: &Call, id: TopicId) -> Option<Text> {
         self.0
             .entry(id)
-            .or_insert_with(|| call.context.controller.topic_name(id))
+            .or_insert_with(|| call.readable_name(id))
             .clone()
     }
 }
@@ -70,7 +74,9 @@ pub(super) async fn call_coordinator(
     alone: bool,
     work: impl FnOnce(&mut GroupRound<'_>, Ticket) + Send + 'static,
 ) -> Result<GroupResponse, ErrorCode> {
-    call_partition_coordinator(call, use_partition_of(call, group)?, alone, work).await
+    let id = use_partition_of(call, group)?;
+    admit(call, id, group).await?;
+    call_partition_coordinator(call, id, alone, work).await
 }
 
 /// Runs `work` on the group's coordinator, and returns its result once it is committed.
@@ -82,11 +88,52 @@ pub(super) async fn inspect<T: Send + 'static>(
     group: &str,
     work: impl FnOnce(&mut GroupRound<'_>) -> T + Send + 'static,
 ) -> Result<T, ErrorCode> {
-    Ok(call
-        .context
-        .coordinators
-        .inspect(use_partition_of(call, group)?, work)
-        .await?)
+    let id = use_partition_of(call, group)?;
+    admit(call, id, group).await?;
+    Ok(call.context.coordinators.inspect(id, work).await?)
+}
+
+/// Refuses a request that would create a group beyond the limit of the client's tenant.
+async fn admit(call: &Call, coordinator: PartitionId, group: &str) -> Result<(), ErrorCode> {
+    let Some((state, settings)) = call.session.tenant().zip(call.tenant.as_ref()) else {
+        return Ok(());
+    };
+    let may_create = matches!(
+        call.header.api,
+        ApiKey::JoinGroup
+            | ApiKey::ConsumerGroupHeartbeat
+            | ApiKey::ShareGroupHeartbeat
+            | ApiKey::StreamsGroupHeartbeat
+            | ApiKey::OffsetCommit
+            | ApiKey::TxnOffsetCommit
+            | ApiKey::AlterShareGroupOffsets
+    );
+    if !may_create || call.session.admitted_group.lock().as_deref() == Some(group) {
+        return Ok(());
+    }
+    Box::pin(async {
+        let id = Text::from(group);
+        let exists = call
+            .context
+            .coordinators
+            .inspect(coordinator, move |round| round.shard.has(&id));
+        if !exists.await? {
+            let added = tenant_usage::add_id(&call.context, state, settings, Limit::Groups).await;
+            added.map_err(|why| call.refuse_over_limit(&why))?;
+        }
+        *call.session.admitted_group.lock() = Some(group.into());
+        Ok(())
+    })
+    .await
+}
+
+/// Returns the message for an error of a coordinator call, if the code alone does not explain it.
+pub(super) fn explain(call: &Call, code: ErrorCode) -> Option<String> {
+    let tenant = call
+        .tenant
+        .as_ref()
+        .filter(|_| code == ErrorCode::POLICY_VIOLATION)?;
+    tenant.check(Limit::Groups, u64::MAX).err()
 }
 
 fn use_partition_of(call: &Call, group: &str) -> Result<PartitionId, ErrorCode> {
@@ -113,7 +160,7 @@ pub(super) async fn call_coordinator_as_member(
     work: impl FnOnce(&mut GroupRound<'_>, Ticket) + Send + 'static,
 ) -> Result<GroupResponse, ErrorCode> {
     call.check_group(Operation::Read, group)?;
-    if group.is_empty() {
+    if local(group).is_empty() {
         Err(ErrorCode::INVALID_GROUP_ID)
     } else {
         call_coordinator(call, group, false, work).await

@@ -1,5 +1,6 @@
 //! Describes and alters the configs of a group (resource type GROUP).
 
+use ottla_base::namespace::local;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use ottla_protocol::value::Text;
@@ -22,7 +23,7 @@ const GROUP_SOURCE: i8 = 8;
 
 fn check_group(call: &Call, operation: Operation, group: &str) -> Outcome {
     call.check_group(operation, group).map_err(denied)?;
-    if group.is_empty() || group.len() > GROUP_ID_BYTES_MAX {
+    if !(1..=GROUP_ID_BYTES_MAX).contains(&local(group).len()) {
         let why =
             format!("The name of a group resource must be 1 to {GROUP_ID_BYTES_MAX} bytes long.");
         return Err((ErrorCode::INVALID_REQUEST, why));
@@ -119,7 +120,8 @@ pub(super) async fn alter(
                 format!("Setting the dead-letter configs needs Write on topic {topic:?}."),
             )
         };
-        call.check_topic(Operation::Write, topic).map_err(why)?;
+        call.check_topic(Operation::Write, &call.qualify(topic))
+            .map_err(why)?;
     }
 
     let decide = |metadata: &ClusterMetadata| {
@@ -136,9 +138,9 @@ pub(super) async fn alter(
             None => None,
             Some(_) if !sets_dead_letters => present.owner,
             topic if topic == authorized => Some(DeadLetterOwner {
-                principal: call.session.principal.name().to_owned(),
+                principal: call.session.principal.local_name().to_owned(),
                 address: call.peer.ip(),
-                is_super: call.session.principal.is_super,
+                is_super: call.is_super,
             }),
             Some(_) => {
                 let why = "The dead-letter topic was changed concurrently. Try again.";

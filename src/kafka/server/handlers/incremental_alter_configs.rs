@@ -102,7 +102,11 @@ async fn commit(call: &Call, resource: AlterConfigsResource, validate_only: bool
         return declare_broker_lost(call, &resource, validate_only).await;
     }
 
-    alter::check_resource(call, resource_type, name, &names)?;
+    // A tenant has its own switch, but none of the other broker configs.
+    if call.namespace().is_empty() || (resource_type, name, &names[..]) != (BROKER, "", &[ENFORCE])
+    {
+        alter::check_resource(call, resource_type, name, &names)?;
+    }
     if resource_type == BROKER && names.contains(&ENFORCE) {
         return match (&resource.configs[..], name) {
             ([one], "") if one.config_operation == DELETE => {

@@ -2,15 +2,19 @@
 //! the same transactional id.
 
 use ottla_base::ids::ProducerIdentity;
+use ottla_base::namespace::local;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_protocol::value::Text;
 use ottla_state::access::Operation;
+use ottla_state::metadata::CoordinatorKind;
+use ottla_state::tenants::Limit;
 use ottla_state::transactions::{Request, TxnResponse};
 
 use super::coordinator_topics::has_transactions;
 use crate::call::Call;
 use crate::error;
+use crate::tenant_usage;
 
 /// The first version that supports `PRODUCER_FENCED`.
 const FENCED_FROM: i16 = 4;
@@ -61,12 +65,32 @@ async fn transactional(
     id: &Text,
     request: &InitProducerIdRequest,
 ) -> Result<ProducerIdentity, ErrorCode> {
-    if id.is_empty() || !has_transactions(call).await {
+    if local(id).is_empty() || !has_transactions(call).await {
         return Err(ErrorCode::INVALID_REQUEST);
     }
     let timeout_ms = request.transaction_timeout_ms;
     if !(1..=call.context.transaction_rules.timeout_max_ms).contains(&timeout_ms) {
         return Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT);
+    }
+    if let Some((state, settings)) = call.session.tenant().zip(call.tenant.as_ref()) {
+        let (context, key) = (&call.context, id.detached());
+        let coordinator = context
+            .controller
+            .read(|it| it.coordinator_for(CoordinatorKind::Transaction, id));
+        let exists = context.transactions.coordinators.inspect(
+            coordinator.ok_or(ErrorCode::NOT_COORDINATOR)?,
+            move |round| round.shard.get(&key).is_some(),
+        );
+        if !exists.await? {
+            let added = Box::pin(tenant_usage::add_id(
+                context,
+                state,
+                settings,
+                Limit::TransactionalIds,
+            ))
+            .await;
+            added.map_err(|why| call.refuse_over_limit(&why))?;
+        }
     }
     let expected = (request.producer_id != NO_PRODUCER_ID).then_some(ProducerIdentity::new(
         request.producer_id,

@@ -28,10 +28,10 @@ async fn run(call: &Call, change: &[u8]) -> Result<Vec<u8>, ApiError> {
     });
     if change.is_empty() {
         call.check_cluster(Operation::Describe).map_err(denied)?;
-        return Ok(links?.describe().await);
+        return Ok(links?.describe_in(call.namespace()).await);
     }
 
-    call.check_cluster(Operation::Alter).map_err(denied)?;
+    call.check_operator(Operation::Alter).map_err(denied)?;
     if call.is_enforced && !call.session.principal.is_super {
         let why = "Only a super user may change a link, because it uses the broker's credentials.";
         return Err((ErrorCode::CLUSTER_AUTHORIZATION_FAILED, why.to_owned()));

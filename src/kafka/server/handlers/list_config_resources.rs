@@ -44,7 +44,10 @@ fn list(
 
     let mut resources = Vec::new();
     for resource_type in types.into_iter().rev() {
-        let names = call.context.controller.read(|it| names(it, resource_type));
+        let names = call
+            .context
+            .controller
+            .read(|it| names(call, it, resource_type));
         let names = names.ok_or(ErrorCode::UNSUPPORTED_VERSION)?.into_iter();
         resources.extend(names.map(|resource_name| ConfigResource {
             resource_name,
@@ -54,15 +57,21 @@ fn list(
     Ok(resources)
 }
 
-fn names(controller: &ClusterMetadata, resource_type: i8) -> Option<Vec<Text>> {
+fn names(call: &Call, controller: &ClusterMetadata, resource_type: i8) -> Option<Vec<Text>> {
     Some(match resource_type {
-        GROUP => controller.queues().configured_groups().cloned().collect(),
+        GROUP => controller
+            .queues()
+            .configured_groups()
+            .filter(|it| call.owns(it))
+            .cloned()
+            .collect(),
+        BROKER_LOGGER | CLIENT_METRICS if !call.namespace().is_empty() => Vec::new(),
         BROKER | BROKER_LOGGER => controller
             .brokers()
             .map(|(id, _)| id.to_string().into())
             .collect(),
         TOPIC => controller
-            .topics()
+            .topics_in(call.namespace(), "")
             .map(|topic| topic.name.as_str().into())
             .collect(),
         CLIENT_METRICS => controller

@@ -19,8 +19,9 @@ pub async fn handle(call: &Call, request: ListGroupsRequest) -> ListGroupsRespon
         .controller
         .read(|controller| controller.coordinator_partitions(CoordinatorKind::Group))
     {
-        let asked = group::call_partition_coordinator(call, id, false, |turn, ticket| {
-            let listed = turn.shard.list();
+        let namespace = call.namespace().to_owned();
+        let asked = group::call_partition_coordinator(call, id, false, move |turn, ticket| {
+            let listed = turn.shard.list_in(&namespace);
             turn.out.respond(ticket, GroupResponse::Listed(listed));
         });
         match asked.await {
@@ -47,7 +48,8 @@ pub async fn handle(call: &Call, request: ListGroupsRequest) -> ListGroupsRespon
                 .any(|wanted| wanted.eq_ignore_ascii_case(value))
     };
     groups.retain(|group: &ListedGroup| {
-        is_one_of(&request.states_filter, &group.group_state)
+        call.lists(&group.group_id)
+            && is_one_of(&request.states_filter, &group.group_state)
             && is_one_of(&request.types_filter, &group.group_type)
     });
     if !call.may_cluster(Operation::Describe) {

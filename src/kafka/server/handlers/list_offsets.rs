@@ -88,7 +88,7 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
     let (replica_id, read_committed) = (request.replica_id, request.isolation_level > 0);
     let mut deferred = Vec::new();
     for topic in request.topics {
-        let id = call.context.controller.topic_id(&topic.name);
+        let id = call.context.controller.source_id(&topic.name);
         let allowed = call.check_topic(Operation::Describe, &topic.name);
         let place = *places.entry(topic.name.clone()).or_insert_with(|| {
             topics.push(ListOffsetsTopicResponse {

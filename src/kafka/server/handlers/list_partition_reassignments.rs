@@ -60,13 +60,14 @@ pub async fn handle(
         };
     }
 
-    let topics = controller.read(|controller| match &request.topics {
+    let mut topics: Vec<_> = controller.read(|controller| match &request.topics {
         None => all(controller),
         Some(topics) => topics
             .iter()
             .filter_map(|topic| of_topic(controller, topic))
             .collect(),
     });
+    topics.retain(|it| call.namespace().is_empty() || call.owns(&it.name));
     ListPartitionReassignmentsResponse {
         topics,
         ..Default::default()

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_base::ids::Timestamp;
+use ottla_base::namespace::local;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
@@ -88,9 +89,10 @@ async fn list(
             .await
             .map_err(|_| ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
         all.extend(listed.into_iter().filter(|it| {
-            pattern
-                .as_ref()
-                .is_none_or(|pattern| pattern.is_match(&it.transactional_id))
+            call.lists(&it.transactional_id)
+                && pattern
+                    .as_ref()
+                    .is_none_or(|pattern| pattern.is_match(local(&it.transactional_id)))
         }));
     }
     all.retain(|it| {

@@ -17,7 +17,7 @@ use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use ottla_protocol::value::Text;
 use ottla_state::access::{Operation, ResourceType};
 use ottla_state::metadata::CoordinatorKind;
-use ottla_state::metadata::names::{check_name, is_internal};
+use ottla_state::metadata::names::{check_stored_name, is_internal};
 use tokio::time::Instant;
 
 use super::topic_view::{self, PartitionView, TopicView};
@@ -143,11 +143,16 @@ fn invalid(topics: &[MetadataRequestTopic]) -> MetadataResponse {
 /// Returns all topics, omitting partitions that have not elected their first leader yet. Some
 /// clients (kafkajs) fail on any leaderless partition, even in a topic that they do not use.
 fn all(call: &Call) -> Vec<MetadataResponseTopic> {
+    let lists_all = call.lists_all_tenants();
     let views: Vec<_> = call.context.controller.read(|controller| {
-        controller
-            .topics()
-            .map(|topic| TopicView::of(controller, topic))
-            .collect()
+        let view = |it| TopicView::of(controller, it);
+        match lists_all {
+            true => controller.topics().map(|it| view(it.into())).collect(),
+            false => controller
+                .readables_in(call.namespace(), "")
+                .map(view)
+                .collect(),
+        }
     });
     let mut seen: Vec<_> = views
         .into_iter()
@@ -155,10 +160,16 @@ fn all(call: &Call) -> Vec<MetadataResponseTopic> {
         .collect();
     // Partition state is stored by topic id, so lookups in id order have better cache locality.
     seen.sort_unstable_by_key(|view| view.id);
-    let served = seen
-        .into_iter()
-        .map(|view| describe_some(call, view, |state| !state.awaits_first_leader));
-    let served = served.map(|topic| handle_leaderless(call, topic, false));
+    let served = seen.into_iter().map(|view| {
+        let (topic_id, topic) = (
+            view.shown_id,
+            describe_some(call, view, |state| !state.awaits_first_leader),
+        );
+        MetadataResponseTopic {
+            topic_id,
+            ..handle_leaderless(call, topic, false)
+        }
+    });
     let mut topics: Vec<_> = served
         .filter(|topic| !topic.partitions.is_empty())
         .collect();
@@ -173,12 +184,8 @@ fn by_id(call: &Call, listed: &[MetadataRequestTopic]) -> Vec<MetadataResponseTo
         .map(|topic| topic.topic_id)
         .filter(|id| *id != TopicId::ZERO && seen.insert(*id));
     let found = ids.map(|id| {
-        let view = call.context.controller.read(|controller| {
-            controller
-                .topic_by_id(id)
-                .map(|topic| TopicView::of(controller, topic))
-        });
-        match view {
+        let view = call.readable_name(id).and_then(|name| view(call, &name));
+        match view.filter(|it| it.shown_id == id) {
             Some(view) => match call.check_topic(Operation::Describe, &view.name) {
                 Ok(()) => describe(call, view),
                 Err(code) => failed(code, None, id),
@@ -222,7 +229,7 @@ async fn by_name(
             {
                 Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
             }
-            None if check_name(&name).is_err() => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
+            None if check_stored_name(&name).is_err() => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
             // Monitoring tools such as Burrow may request the offsets topic before any group
             // exists. Create it regardless of `auto_create`.
             None if may_create
@@ -253,7 +260,7 @@ async fn by_name(
 fn view(call: &Call, name: &str) -> Option<TopicView> {
     call.context.controller.read(|controller| {
         controller
-            .topic(name)
+            .readable(name)
             .map(|topic| TopicView::of(controller, topic))
     })
 }
@@ -275,9 +282,10 @@ fn failed(error_code: ErrorCode, name: Option<Text>, topic_id: TopicId) -> Metad
 }
 
 fn describe(call: &Call, view: TopicView) -> MetadataResponseTopic {
+    let topic_id = view.shown_id;
     let mut topic = handle_leaderless(call, describe_some(call, view, |_| true), true);
     reset_misrouted(call, &mut topic);
-    topic
+    MetadataResponseTopic { topic_id, ..topic }
 }
 
 /// Reports each misrouted partition as leaderless once, which makes the client route it again.
@@ -350,6 +358,7 @@ fn describe_some(
         id,
         name,
         partitions,
+        ..
     } = view;
     let partitions = partitions
         .into_iter()

@@ -145,13 +145,13 @@ fn is_known(call: &Call, topic: &OffsetCommitRequestTopic, by_id: bool) -> bool 
         .max();
     call.context.controller.read(|controller| {
         let found = if by_id {
-            controller.topic_by_id(topic.topic_id)
+            controller.readable_by_id(topic.topic_id)
         } else {
-            controller.topic(&topic.name)
+            controller.readable(&topic.name)
         };
         let has = |last: i32| {
             usize::try_from(last)
-                .is_ok_and(|last| found.is_some_and(|topic| last < topic.partitions.len()))
+                .is_ok_and(|last| found.is_some_and(|topic| last < topic.source.partitions.len()))
         };
         partitions.is_none_or(has)
     })
@@ -178,8 +178,8 @@ fn authorize_topic(
         let id = topic.topic_id;
         let partitions = call.context.controller.read(|controller| {
             controller
-                .topic_by_id(id)
-                .map_or(0, |it| it.partitions.len())
+                .readable_by_id(id)
+                .map_or(0, |it| it.source.partitions.len())
         });
         return Ok(ResolvedTopic {
             id,
@@ -193,8 +193,8 @@ fn authorize_topic(
         .controller
         .read(|controller| {
             controller
-                .topic(&topic.name)
-                .map(|it| (it.id, it.partitions.len()))
+                .readable(&topic.name)
+                .map(|it| (it.id, it.source.partitions.len()))
         })
         .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     Ok(ResolvedTopic {

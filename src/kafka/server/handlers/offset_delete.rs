@@ -1,6 +1,7 @@
 //! OffsetDelete: deletes committed offsets (KIP-496).
 
 use ottla_base::ids::{PartitionId, PartitionIndex, TopicId};
+use ottla_base::namespace::local;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::offset_delete::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -21,7 +22,7 @@ pub async fn handle(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteRe
             ..Default::default()
         };
     }
-    if request.group_id.is_empty() {
+    if local(&request.group_id).is_empty() {
         return OffsetDeleteResponse {
             error_code: ErrorCode::INVALID_GROUP_ID,
             ..Default::default()
@@ -79,7 +80,7 @@ pub async fn handle(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteRe
             .zip(codes)
             .zip(allowed)
             .map(|((topic, code), allowed)| {
-                let topic_id = call.context.controller.topic_id(&topic.name);
+                let topic_id = call.context.controller.source_id(&topic.name);
                 let partitions = topic.partitions.into_iter().map(|partition| {
                     let partition_index = partition.partition_index;
                     let is_there =

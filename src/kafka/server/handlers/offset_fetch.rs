@@ -101,9 +101,7 @@ async fn of_group(
         return group_error_response(group.group_id, code, None);
     }
     let topics = group.topics.take();
-    let is_known = |topic: &OffsetFetchRequestTopics| {
-        call.context.controller.topic_name(topic.topic_id).is_some()
-    };
+    let is_known = |topic: &OffsetFetchRequestTopics| call.readable_name(topic.topic_id).is_some();
     if call.version() >= IDS_FROM
         && !group::knows_topics(call, || topics.iter().flatten().all(is_known)).await
     {
@@ -219,7 +217,7 @@ impl TopicIdMapping {
                         // an id.
                         true => ids
                             .next()
-                            .or_else(|| call.context.controller.topic_id(&name))?,
+                            .or_else(|| call.context.controller.readable_id(&name))?,
                         false => TopicId::ZERO,
                     };
                     let partitions = partitions.into_iter().map(batched).collect();
@@ -293,7 +291,7 @@ async fn fetch(
     }
     let is_of_another = |(topic, _, committed): &FetchedOffset| {
         let of = committed.as_ref().and_then(|committed| committed.topic);
-        of.is_some() && of != call.context.controller.topic_id(topic)
+        of.is_some() && of != call.context.controller.readable_id(topic)
     };
     if !group::knows_topics(call, || !found.iter().any(is_of_another)).await {
         return Err(NOT_CAUGHT_UP);

@@ -19,7 +19,7 @@ pub async fn handle(
 ) -> OffsetForLeaderEpochResponse {
     let is_replica = call.may_cluster(Operation::ClusterAction);
     let topics = request.topics.into_iter().map(|topic| {
-        let id = call.context.controller.topic_id(&topic.topic);
+        let id = call.context.controller.source_id(&topic.topic);
         let allowed = if is_replica {
             Ok(())
         } else {

@@ -9,12 +9,12 @@ use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::frame::decode_request;
 use ottla_protocol::messages::produce::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData, PartitionProduceResponse,
     TopicProduceData, TopicProduceResponse,
 };
 use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
+use ottla_protocol::value::Text;
 use ottla_replica::{AppendWaitResult, ELECTION_WAIT_MAX, PendingAppend, SubmitError};
 use ottla_schema_budget::WAIT_MAX;
 use ottla_state::access::{Operation, Quota};
@@ -34,6 +34,7 @@ use crate::call::Call;
 use crate::error;
 use crate::memory::MemoryPermit;
 use crate::reply::{ConnectionError, Reply, ReplySlot};
+use crate::tenant_usage;
 
 /// The first version that identifies topics by id (KIP-516).
 const IDS_FROM: i16 = 13;
@@ -84,7 +85,7 @@ pub async fn handle(
     samples: &BatchSampler,
 ) -> Result<ReplySlot, ConnectionError> {
     call.charge(Quota::ProducedBytes, body.len());
-    let request = decode_request::<ProduceRequest>(body, call.version())?;
+    let request = call.decode::<ProduceRequest>(body)?;
     let partitions = request
         .topic_data
         .iter()
@@ -115,6 +116,15 @@ pub async fn handle(
         .iter()
         .map(|topic| allowed.and_then(|()| authorize_topic(call, topic)))
         .collect();
+    let mut refusal = None;
+    if let Some((tenant, settings)) = call.session.tenant().zip(call.tenant.as_ref()) {
+        refusal = tenant_usage::check_storage(&call.context, tenant, settings)
+            .await
+            .err();
+        refusal
+            .iter()
+            .for_each(|why| _ = call.refuse_over_limit(why));
+    }
     let admissions = match &request.transactional_id {
         // Box the future so that non-transactional requests do not pay for its size. Awaiting it
         // here blocks the connection's next request, which preserves ordering.
@@ -150,8 +160,20 @@ pub async fn handle(
             found.is_ok_and(|(_, is_internal)| is_internal),
         );
         let mut outcomes = Vec::with_capacity(topic.partition_data.len());
+        let as_view = found
+            .err()
+            .and_then(|code| why_read_only(call, &topic, code));
+        let refusal = as_view
+            .as_deref()
+            .or(refusal.as_deref().filter(|_| found.is_ok()));
         for partition in topic.partition_data {
             let outcome = match acks {
+                _ if refusal.is_some() => {
+                    ProduceOutcome::Known(Box::new(PartitionProduceResponse {
+                        error_message: refusal.map(Text::from),
+                        ..failed(partition.index, ErrorCode::POLICY_VIOLATION)
+                    }))
+                }
                 // Only the broker's coordinators write to internal topics.
                 -1..=1
                     if is_internal
@@ -558,4 +580,14 @@ async fn await_outcome(
             add_leader_hint(call, id, failed(partition, error::submit(&error)))
         }
     }
+}
+
+/// Returns the reason for refusing records, if the topic that was not found is a view.
+fn why_read_only(call: &Call, topic: &TopicProduceData, code: ErrorCode) -> Option<String> {
+    let name = match code {
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => topic.name.clone(),
+        ErrorCode::UNKNOWN_TOPIC_ID => call.readable_name(topic.topic_id)?,
+        _ => return None,
+    };
+    call.context.controller.read(|it| it.why_not_a_topic(&name))
 }

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use ottla_base::ids::TopicId;
+use ottla_base::namespace::split;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::record::RecordContents;
@@ -83,7 +84,9 @@ pub(super) async fn validate(
 
     let mut has_caught_up = false;
     loop {
-        let store = context.controller.read(|it| Arc::clone(it.schemas()));
+        let store = context
+            .controller
+            .read(|it| Arc::clone(it.schemas_in(split(&topic).0)));
         let (shared, rules, topic) = (Arc::clone(context), Arc::clone(rules), topic.clone());
         let (header, bytes) = (batch.header, batch.batch.clone());
         let check = move |memory: &Reservation| {
@@ -93,9 +96,14 @@ pub(super) async fn validate(
                 pinned: Vec::new(),
                 uncached_bytes: 0,
             };
-            let mut checker =
-                BatchChecker::new(&store, schemas, &topic, &rules, checks_logical_types);
-            for_each_record(&header, &bytes, unpacked_max, memory, |index, record| {
+            let mut checker = BatchChecker::new(
+                &store,
+                schemas,
+                split(&topic).1,
+                &rules,
+                checks_logical_types,
+            );
+            for_each_record(&header, &bytes, unpacked_max, memory, |index, record, _| {
                 checker.check(index, &record)
             })
             .map(|()| checker.violations)

@@ -1,4 +1,4 @@
-//! Reads the records of a produced batch for schema validation. A compressed batch passes through a
+//! Reads the records of a produced batch for schema validation or a view. A compressed batch passes through a
 //! window, so its memory depends on its largest record and not on its decompressed size.
 
 use std::io::Read as _;
@@ -21,7 +21,7 @@ pub(super) fn for_each_record(
     batch: &[u8],
     unpacked_max: usize,
     memory: &Reservation,
-    visit: impl FnMut(i32, RecordContents<'_>) -> ControlFlow<()>,
+    visit: impl FnMut(i32, RecordContents<'_>, &[u8]) -> ControlFlow<()>,
 ) -> Result<(), BatchRejection> {
     let (codec, packed) = (header.compression()?, &batch[HEADER_BYTES..]);
     let mut cursor = RecordCursor {
@@ -73,12 +73,12 @@ struct RecordCursor<F> {
     visit: F,
 }
 
-impl<F: FnMut(i32, RecordContents<'_>) -> ControlFlow<()>> RecordCursor<F> {
+impl<F: FnMut(i32, RecordContents<'_>, &[u8]) -> ControlFlow<()>> RecordCursor<F> {
     /// Visits the complete records in `window`. Returns their size, or `None` if the visit is over.
     fn advance(&mut self, window: &[u8], is_last: bool) -> Result<Option<usize>, BatchError> {
         let mut rest = window;
         while self.index < self.count {
-            let index = self.index;
+            let (index, before) = (self.index, rest);
             let record = match RecordContents::take(&mut rest) {
                 Ok(record) => record,
                 Err(_) if !is_last && matches!(split(rest), Err(RecordError::CutShort)) => {
@@ -86,7 +86,7 @@ impl<F: FnMut(i32, RecordContents<'_>) -> ControlFlow<()>> RecordCursor<F> {
                 }
                 Err(error) => return Err(BatchError::Record { index, error }),
             };
-            if (self.visit)(index, record).is_break() {
+            if (self.visit)(index, record, &before[..before.len() - rest.len()]).is_break() {
                 return Ok(None);
             }
             self.index += 1;
@@ -118,7 +118,7 @@ mod tests {
         let mut header = BatchHeader::parse(&batch).unwrap();
         header.record_count += miscount;
         let (memory, mut seen) = (MemoryBudget::new(3 << 20).reservation(), Vec::new());
-        let outcome = for_each_record(&header, &batch, max, &memory, |_, record| {
+        let outcome = for_each_record(&header, &batch, max, &memory, |_, record, _| {
             seen.extend(record.value.map(<[u8]>::len));
             ControlFlow::Continue(())
         });

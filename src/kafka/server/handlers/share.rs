@@ -9,6 +9,7 @@ pub mod queues;
 mod session;
 pub(super) mod subscriptions;
 
+use ottla_base::namespace::local;
 use ottla_coordinator::GroupRound;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_queue::QueueError;
@@ -30,7 +31,7 @@ fn check_enabled(call: &Call) -> Result<(), QueueError> {
 
 /// Checks that a share group with this ID can exist.
 fn check_group_id(group: &str, code: ErrorCode) -> Result<(), QueueError> {
-    if group.is_empty() || group.len() > GROUP_ID_BYTES_MAX {
+    if !(1..=GROUP_ID_BYTES_MAX).contains(&local(group).len()) {
         let why = format!("The ID of a share group must be 1 to {GROUP_ID_BYTES_MAX} bytes long.");
         return Err(QueueError::new(code, why));
     }
@@ -47,6 +48,10 @@ async fn on_coordinator<T: Send + 'static>(
     group: &str,
     work: impl FnOnce(&mut GroupRound<'_>) -> Result<T, GroupError> + Send + 'static,
 ) -> Result<T, QueueError> {
-    let outcome = super::group::inspect(call, group, work).await?;
+    let outcome = super::group::inspect(call, group, work).await;
+    let outcome = outcome.map_err(|code| {
+        super::group::explain(call, code)
+            .map_or_else(|| code.into(), |why| QueueError::new(code, why))
+    })?;
     outcome.map_err(|error| QueueError::new(error.code, error.message))
 }

@@ -56,7 +56,7 @@ pub async fn handle(call: &Call, request: OttlaStorageRequest) -> OttlaStorageRe
 
 /// Like DescribeLogDirs, this names topics to anyone who may describe the cluster.
 fn describe(call: &Call) -> Outcome {
-    call.check_cluster(Operation::Describe).map_err(denied)?;
+    call.check_operator(Operation::Describe).map_err(denied)?;
     let status = call.context.archive.status();
     let problems = status.problems.iter();
     let overdue = status.behind.iter().filter_map(|it| {
@@ -98,7 +98,7 @@ fn describe(call: &Call) -> Outcome {
 }
 
 async fn describe_owner(call: &Call) -> Outcome {
-    call.check_cluster(Operation::Describe).map_err(denied)?;
+    call.check_operator(Operation::Describe).map_err(denied)?;
     let environment = call.context.archive.environment();
     let bucket = environment.bucket().map_err(|_| no_store())?;
     let unavailable = |error: StoreError| (ErrorCode::KAFKA_STORAGE_ERROR, error.to_string());
@@ -125,7 +125,7 @@ async fn describe_owner(call: &Call) -> Outcome {
 /// A restore adds users and ACLs. Alter on the cluster is enough for that, because it already lets
 /// a client set any password and grant itself any permission.
 async fn restore(call: &Call, request: &OttlaStorageRequest) -> Outcome {
-    call.check_cluster(Operation::Alter).map_err(denied)?;
+    call.check_operator(Operation::Alter).map_err(denied)?;
     let environment = call.context.archive.environment();
     let location = environment.bucket().map_err(|_| no_store())?.location();
     let take_over = request.action == storage_action::TAKE_OVER;
@@ -281,9 +281,9 @@ fn with_losses(
 fn describe_restores(call: &Call, request: &OttlaStorageRequest) -> Outcome {
     let copy: &str = &request.topic;
     if copy.is_empty() {
-        call.check_cluster(Operation::Describe).map_err(denied)?;
-    } else if !call.may_cluster(Operation::Create)
-        && !call.may(Operation::Create, ResourceType::Topic, copy)
+        call.check_operator(Operation::Describe).map_err(denied)?;
+    } else if !(call.may(Operation::Create, ResourceType::Topic, copy)
+        || (call.owns(copy) && call.may_cluster(Operation::Create)))
     {
         // Whoever may create the copy may also wait for it.
         call.check_topic(Operation::Describe, copy)

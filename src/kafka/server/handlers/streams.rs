@@ -4,6 +4,7 @@ mod internal_topics;
 
 use std::collections::HashSet;
 
+use ottla_base::namespace::local;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::streams_group_describe::DescribedGroup;
 use ottla_protocol::messages::{
@@ -70,7 +71,7 @@ async fn beat(
         .map_err(|it| (it.code, Some(it.message.into())))?;
     let described = heartbeat
         .topics()
-        .try_for_each(|topic| call.check_topic(Operation::Describe, topic));
+        .try_for_each(|topic| call.check_topic(Operation::Describe, &call.qualify(topic)));
     described.map_err(|code| (code, None))?;
 
     // The request outlives this call if the client disconnects.
@@ -80,7 +81,9 @@ async fn beat(
         turn.shard
             .streams_heartbeat(turn.now, &group, heartbeat, turn.out)
     });
-    let outcome = outcome.await.map_err(|code| (code, None))?;
+    let outcome = outcome
+        .await
+        .map_err(|code| (code, group::explain(call, code).map(Text::from)))?;
     let mut outcome = outcome.map_err(|it| (it.code, Some(it.message.into())))?;
     if !outcome.missing_topics.is_empty() {
         Box::pin(internal_topics::create(
@@ -129,7 +132,7 @@ pub async fn describe(
 
 async fn describe_group(call: &Call, id: &Text) -> Result<DescribedGroup, StreamsError> {
     check(call, Operation::Describe, id)?;
-    if id.is_empty() {
+    if local(id).is_empty() {
         return Err((ErrorCode::INVALID_GROUP_ID, None));
     }
     let group = id.detached();
@@ -153,7 +156,7 @@ async fn describe_group(call: &Call, id: &Text) -> Result<DescribedGroup, Stream
             .chain(&it.repartition_sink_topics)
             .chain(internal.map(|it| &it.name))
     });
-    if !topics.all(|topic| call.sees_topic(topic)) {
+    if !topics.all(|topic| call.sees_local_topic(topic)) {
         let why = "The described group uses topics that the client is not authorized to describe.";
         return Err((ErrorCode::TOPIC_AUTHORIZATION_FAILED, Some(why.into())));
     }

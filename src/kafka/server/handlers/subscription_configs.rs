@@ -19,7 +19,7 @@ use crate::call::Call;
 const SUBSCRIPTION_SOURCE: i8 = 7;
 
 fn check(call: &Call, operation: Operation, name: &str) -> Outcome {
-    call.check_cluster(operation).map_err(denied)?;
+    call.check_operator(operation).map_err(denied)?;
     match name {
         "" => Err(invalid(
             "Client metrics subscription name must not be empty",

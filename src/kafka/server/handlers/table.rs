@@ -49,7 +49,7 @@ async fn run(call: &Call, request: &OttlaTableRequest) -> Result<Vec<u8>, ApiErr
     controller.catch_up_soon().await;
     let mut names = match operation {
         Some(_) => vec![name.to_owned()],
-        None => controller.read(|it| it.tables().names().cloned().collect()),
+        None => controller.read(|it| it.tables().names_in(call.namespace()).cloned().collect()),
     };
     names.retain(|it| call.sees_topic(it) || operation.is_some());
     let visible = names.into_iter().map(|name| VisibleTable {

@@ -5,12 +5,15 @@ use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex, Term, TopicId};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::value::Text;
 use ottla_replica::set::HostedPartition;
-use ottla_state::metadata::{ClusterMetadata, Topic};
+use ottla_state::metadata::ClusterMetadata;
+use ottla_state::metadata::Readable;
 
 use crate::context::Context;
 
 /// A snapshot of a topic, copied from the controller state.
 pub(super) struct TopicView {
+    /// The id that clients see. It differs from `id` for a view.
+    pub(super) shown_id: TopicId,
     pub(super) id: TopicId,
     pub(super) name: Text,
     /// The partitions, each with the broker ids of its replicas in assignment order.
@@ -18,7 +21,8 @@ pub(super) struct TopicView {
 }
 
 impl TopicView {
-    pub(super) fn of(controller: &ClusterMetadata, topic: &Topic) -> Self {
+    pub(super) fn of(controller: &ClusterMetadata, readable: Readable<'_>) -> Self {
+        let topic = readable.source;
         let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex);
         let partitions = indexes.map(|index| {
             let told = controller.reported_replicas(PartitionId {
@@ -28,8 +32,9 @@ impl TopicView {
             (index, told.map(|replica| replica.broker.0).collect())
         });
         Self {
+            shown_id: readable.id,
             id: topic.id,
-            name: topic.name.as_str().into(),
+            name: readable.name.into(),
             partitions: partitions.collect(),
         }
     }
@@ -49,10 +54,11 @@ impl TopicSlice {
     /// Copies at most `most` partitions, starting at index `from`.
     pub(super) fn of(
         controller: &ClusterMetadata,
-        topic: &Topic,
+        readable: Readable<'_>,
         from: usize,
         most: usize,
     ) -> Self {
+        let topic = readable.source;
         let index =
             |at| PartitionIndex(i32::try_from(at).expect("a partition index fits in an i32"));
         let mut indexes = (from..topic.partitions.len()).map(index);
@@ -64,8 +70,8 @@ impl TopicSlice {
             (partition, replicas.map(|it| it.broker.0).collect())
         };
         Self {
-            id: topic.id,
-            name: topic.name.as_str().into(),
+            id: readable.id,
+            name: readable.name.into(),
             partitions: indexes.by_ref().take(most).map(copy).collect(),
             next: indexes.next(),
         }

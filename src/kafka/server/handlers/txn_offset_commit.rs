@@ -3,6 +3,7 @@
 
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::ProducerIdentity;
+use ottla_base::namespace::local;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -110,7 +111,7 @@ async fn commit(
     request: &TxnOffsetCommitRequest,
     offsets: Offsets,
 ) -> Result<GroupResponse, ErrorCode> {
-    if request.group_id.is_empty() {
+    if local(&request.group_id).is_empty() {
         return Err(ErrorCode::INVALID_GROUP_ID);
     }
     let partitions =

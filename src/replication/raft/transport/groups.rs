@@ -220,6 +220,7 @@ pub struct Groups {
     offsets: OnceLock<OffsetsSource>,
     pub(super) forwarded: OnceLock<ForwardHandler>,
     pub(super) forwarded_to_tables: OnceLock<ForwardHandler>,
+    pub(super) forwarded_to_tenants: OnceLock<ForwardHandler>,
 }
 
 impl std::fmt::Debug for Groups {
@@ -277,6 +278,12 @@ impl Groups {
     #[doc(hidden)]
     pub fn handle_forwarded_to_tables(&self, handler: ForwardHandler) {
         self.forwarded_to_tables.get_or_init(|| handler);
+    }
+
+    /// Sets the handler of requests for the usage of tenants.
+    #[doc(hidden)]
+    pub fn handle_forwarded_to_tenants(&self, handler: ForwardHandler) {
+        self.forwarded_to_tenants.get_or_init(|| handler);
     }
 
     pub(super) fn readable_offsets(&self, group: PartitionId) -> Option<Range<Offset>> {

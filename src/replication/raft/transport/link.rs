@@ -173,7 +173,10 @@ impl Link {
 
     /// Sends a request to the peer's cluster links, and returns their response.
     pub fn forward(&self, json: bytes::Bytes) -> BoxFuture<'_, Result<bytes::Bytes, String>> {
-        self.forward_to(json, false)
+        self.forward_to(proto::ForwardRequest {
+            json,
+            ..Default::default()
+        })
     }
 
     /// Sends a request to the peer's Iceberg tables, and returns their response.
@@ -182,18 +185,30 @@ impl Link {
         &self,
         json: bytes::Bytes,
     ) -> BoxFuture<'_, Result<bytes::Bytes, String>> {
-        self.forward_to(json, true)
+        self.forward_to(proto::ForwardRequest {
+            json,
+            is_for_tables: true,
+            ..Default::default()
+        })
+    }
+
+    /// Asks the peer for the usage of tenants.
+    #[doc(hidden)]
+    pub fn forward_to_tenants(
+        &self,
+        json: bytes::Bytes,
+    ) -> BoxFuture<'_, Result<bytes::Bytes, String>> {
+        self.forward_to(proto::ForwardRequest {
+            json,
+            is_for_tenants: true,
+            ..Default::default()
+        })
     }
 
     fn forward_to(
         &self,
-        json: bytes::Bytes,
-        is_for_tables: bool,
+        request: proto::ForwardRequest,
     ) -> BoxFuture<'_, Result<bytes::Bytes, String>> {
-        let request = proto::ForwardRequest {
-            json,
-            is_for_tables,
-        };
         Box::pin(async {
             let reply = self.data().forward(self.request(request)).await;
             reply

@@ -304,6 +304,7 @@ impl Replication for Service {
     ) -> Result<Response<proto::ForwardReply>, Status> {
         self.check(&request)?;
         let handler = match request.get_ref().is_for_tables {
+            _ if request.get_ref().is_for_tenants => self.node.groups().forwarded_to_tenants.get(),
             true => self.node.groups().forwarded_to_tables.get(),
             false => self.node.groups().forwarded.get(),
         };

@@ -152,6 +152,7 @@ async fn render_results(
             }
             @if let Some((skipped, why)) = &scan.undecoded { p.warning { "The search may have missed records: " (count(*skipped)) " could not be decoded. First reason: " bdi { (why) } } }
             @for field in scan.unseen_fields() { p.warning { "None of the scanned records has the field " code { bdi { (field) } } "." } }
+            @for warning in scan.type_mismatches() { p.warning { "Check the filter: " bdi { (warning) } "." } }
             @if scan.messages.is_empty() { p.empty { "No messages found." } } @else { (message_table(visit, name, &scan, 0)) }
             (pager(if is_newest_first { [("Newer", later), ("Older", earlier)] } else { [("Previous", earlier), ("Next", later)] }))
         }

@@ -97,7 +97,12 @@ fn watch(
         let id = replica.id().topic;
         let mirror = it.links().mirror(id)?;
         let topic = it.topic_by_id(id)?;
-        (mirror.phase() == MirrorPhase::Mirroring).then(|| (topic.name.clone(), mirror.attempt))
+        (mirror.phase() == MirrorPhase::Mirroring).then(|| {
+            (
+                ottla_base::namespace::local(&topic.name).to_owned(),
+                mirror.attempt,
+            )
+        })
     })?;
     let term = replica.term_to_propose()?;
     Some(Watched {

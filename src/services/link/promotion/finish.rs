@@ -104,8 +104,13 @@ pub(crate) async fn run(
                     )));
                     // The fence would lock producers out after the next promotion.
                     let fence = fence_of(&topic.name);
-                    if topic.follows_source() && metadata.access().acls.contains(&fence) {
-                        records.push(Record::Access(AccessChange::AclRemoved(fence)));
+                    if topic.follows_source()
+                        && metadata.access_in(&link.namespace).acls.contains(&fence)
+                    {
+                        records.push(Record::access_in(
+                            &link.namespace,
+                            AccessChange::AclRemoved(fence),
+                        ));
                     }
                 }
                 Ok(records)

@@ -5,6 +5,7 @@ use ottla_admin_client::links::view::Whom;
 use ottla_admin_client::links::{Outcome, Patterns, Settings};
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::ProducerId;
+use ottla_base::namespace::{DEFAULT_TENANT, is_same_cluster, local, tenant_of};
 use ottla_state::links::{Link, LinkChange, MirrorPhase, SchemaSync};
 use ottla_state::metadata::{ClusterMetadata, Record};
 
@@ -20,6 +21,13 @@ const LINKS_MAX: usize = 16;
 const OFFSET_WAIT_SECONDS: u32 = 60;
 
 pub(super) fn with_settings(mut link: Link, settings: Settings) -> Result<Link> {
+    if settings
+        .tenant
+        .as_ref()
+        .is_some_and(|it| it != tenant_of(&link.namespace))
+    {
+        return Err(Error::refused("a link's tenant cannot be changed"));
+    }
     link.set_schemas(match (settings.sync_schemas, link.schemas()) {
         (Some(true), _) => SchemaSync::On,
         (Some(false), SchemaSync::On | SchemaSync::Promoting) => SchemaSync::Abandoning,
@@ -51,10 +59,9 @@ pub(super) fn with_settings(mut link: Link, settings: Settings) -> Result<Link> 
 }
 
 pub(super) fn check_one_registry(metadata: &ClusterMetadata, link: &Link) -> Result<()> {
-    let mut others = metadata
-        .links()
-        .iter()
-        .filter(|it| it.name != link.name && it.schemas() != SchemaSync::Off);
+    let mut others = metadata.links().iter().filter(|it| {
+        it.name != link.name && it.namespace == link.namespace && it.schemas() != SchemaSync::Off
+    });
     match others.next().filter(|_| link.schemas() == SchemaSync::On) {
         Some(other) => Err(Error::refused(format!(
             "link {} already syncs schemas, and the ids of two registries collide: use --sync-schemas false",
@@ -89,7 +96,7 @@ pub(super) async fn probe(environment: &Environment, name: &str) -> Result<Probe
             "the brokers' copies of {name}.properties lead to different clusters or registries"
         )));
     };
-    if cluster_id.is_empty() || *cluster_id == environment.context.cluster_id {
+    if cluster_id.is_empty() || is_same_cluster(cluster_id, &environment.context.cluster_id) {
         return Err(Error::refused(format!(
             "{name}.properties leads to this cluster itself, or to one without a cluster id"
         )));
@@ -110,8 +117,11 @@ pub(super) async fn create(
     } = probe(environment, &name).await?;
     settings.sync_schemas.get_or_insert(has_registry);
     let is_current = environment.has_source_records();
+    let namespace = environment
+        .read(|it| namespace_of(it, settings.tenant.as_deref().unwrap_or(DEFAULT_TENANT)))?;
     let defaults = Link {
         name,
+        namespace,
         source_cluster: cluster_id,
         groups: vec![".*".to_owned()],
         syncs_configs: true,
@@ -135,6 +145,9 @@ pub(super) async fn create(
         outcome,
         Box::new(move |metadata| {
             check_new(metadata, &link.name)?;
+            if namespace_of(metadata, tenant_of(&link.namespace))? != link.namespace {
+                return Err(Error::refused("the tenant was deleted meanwhile"));
+            }
             check_one_registry(metadata, &link)?;
             let ids = metadata
                 .decide_producer_ids_above(ProducerId(0))
@@ -158,12 +171,21 @@ async fn survey(environment: &Environment, link: &Link) -> Result<(Outcome, bool
         warnings: abridged(problems),
         ..Default::default()
     };
+    let tenants = ottla_admin_client::tenants::list(&mut client)
+        .await
+        .unwrap_or_default();
+    let others = tenants
+        .iter()
+        .filter(|it| !link.source_cluster.starts_with(it.id()));
+    if let count @ 1.. = others.count() {
+        outcome.warnings.push(format!("the source has {count} other tenants, which this link does not mirror: each needs a link with the credentials of its admin"));
+    }
     if link.syncs_acls {
         let (acls, warnings) = acls::read(&mut client).await?;
         outcome.warnings.extend(abridged(warnings));
         outcome
             .warnings
-            .extend(acls::missing_users(environment, &acls));
+            .extend(acls::missing_users(environment, link, &acls));
     }
     if !environment.has_source_records() {
         let why = "group configs and quotas are not synced, and one unavailable mirror holds back all group offsets: run `ottla cluster upgrade`, and then turn those settings on with `ottla link alter`";
@@ -253,7 +275,7 @@ pub(super) fn delete(metadata: &ClusterMetadata, name: &str) -> Result<Vec<Recor
         .filter(|it| it.1.phase() != MirrorPhase::Promoted);
     let names = abridged(
         mirrors
-            .filter_map(|(id, _)| Some(metadata.topic_by_id(id)?.name.clone()))
+            .filter_map(|(id, _)| Some(local(&metadata.topic_by_id(id)?.name).to_owned()))
             .collect(),
     );
     if !names.is_empty() {
@@ -263,4 +285,14 @@ pub(super) fn delete(metadata: &ClusterMetadata, name: &str) -> Result<Vec<Recor
         )));
     }
     Ok(vec![Record::Link(LinkChange::Removed(name.to_owned()))])
+}
+
+fn namespace_of(metadata: &ClusterMetadata, tenant: &str) -> Result<String> {
+    match metadata.tenants().named(tenant) {
+        Some(tenant) => Ok(tenant.settings.namespace.clone()),
+        None if tenant == DEFAULT_TENANT => Ok(String::new()),
+        None => Err(Error::not_found(format!(
+            "tenant {tenant:?} does not exist; `ottla tenant create` creates it"
+        ))),
+    }
 }

@@ -89,6 +89,9 @@ pub(super) async fn decide(
     before: Option<Link>,
     patterns: Vec<String>,
 ) -> Result<(Outcome, Decision)> {
+    if before.as_ref().is_some_and(|it| !it.namespace.is_empty()) {
+        return Err(Error::refused("a link into a tenant cannot be reversed"));
+    }
     let (wanted, probed) = (
         Patterns::new(&patterns).map_err(Error::invalid)?,
         probe(environment, &name).await?,

@@ -153,10 +153,13 @@ pub(crate) async fn sync(
             return Ok(vec![why]);
         }
         let only_here = environment.read(|it| {
-            it.access()
+            it.access_in(&link.namespace)
                 .acls
                 .iter()
-                .filter(|acl| !source.contains(acl) && it.links().owners_of(acl).next().is_none())
+                .filter(|acl| {
+                    !source.contains(acl)
+                        && it.links().owners_in(&link.namespace, acl).next().is_none()
+                })
                 .count()
         });
         warnings.extend(
@@ -189,12 +192,15 @@ pub(crate) async fn sync(
 
     // An ACL that several links have stays until the last one removes it.
     let is_shared = |metadata: &ClusterMetadata, acl: &Acl| {
-        metadata.links().owners_of(acl).any(|it| it != link.name)
+        metadata
+            .links()
+            .owners_in(&link.namespace, acl)
+            .any(|it| it != link.name)
     };
     // After a reversal, the link takes over the ACLs that the source once copied from here.
     let is_present = |acl: &Acl| {
         environment.read(|it| {
-            it.access().acls.contains(acl)
+            it.access_in(&link.namespace).acls.contains(acl)
                 && (owned.contains(acl) || !(is_shared(it, acl) || back.is_some()))
         })
     };
@@ -211,7 +217,8 @@ pub(crate) async fn sync(
         environment
             .commit(&|metadata| {
                 check_unchanged(metadata, link)?;
-                if metadata.access().acls.count() + changes.iter().filter(|it| it.1).count()
+                if metadata.access_in(&link.namespace).acls.count()
+                    + changes.iter().filter(|it| it.1).count()
                     > ENTRIES_MAX
                 {
                     return Err(Error::refused(format!(
@@ -225,7 +232,7 @@ pub(crate) async fn sync(
                         AccessChange::AclRemoved
                     };
                     let access = (*is_added || !is_shared(metadata, acl))
-                        .then(|| Record::Access(change(acl.clone())));
+                        .then(|| Record::access_in(&link.namespace, change(acl.clone())));
                     access.into_iter().chain([Record::Link(LinkChange::Acl(
                         link.name.clone(),
                         acl.clone().into(),
@@ -236,13 +243,23 @@ pub(crate) async fn sync(
             })
             .await?;
     }
-    warnings.extend(missing_users(environment, &source));
+    warnings.extend(missing_users(environment, link, &source));
     Ok(warnings)
 }
 
 /// Passwords cannot be read from the source.
-pub(crate) fn missing_users(environment: &Environment, acls: &BTreeSet<Acl>) -> Option<String> {
-    if !acls.is_empty() && !environment.read(|it| it.access().is_enforced) {
+pub(crate) fn missing_users(
+    environment: &Environment,
+    link: &Link,
+    acls: &BTreeSet<Acl>,
+) -> Option<String> {
+    if acls.is_empty()
+        && !link.namespace.is_empty()
+        && environment.read(|it| it.access_in(&link.namespace).is_enforced)
+    {
+        return Some("the source has no ACLs, but the tenant enforces them: only its admins can use the mirrors".to_owned());
+    }
+    if !acls.is_empty() && !environment.read(|it| it.access_in(&link.namespace).is_enforced) {
         return Some("the source has ACLs, but this cluster does not enforce any: every client can read the mirrors".to_owned());
     }
     let mut users = BTreeSet::from_iter(
@@ -251,8 +268,8 @@ pub(crate) fn missing_users(environment: &Environment, acls: &BTreeSet<Acl>) -> 
     );
     users.retain(|user| {
         *user != "*"
-            && !environment.context.security.has_password_of(user)
-            && !environment.read(|it| it.access().users.contains_key(*user))
+            && !(link.namespace.is_empty() && environment.context.security.has_password_of(user))
+            && !environment.read(|it| it.access_in(&link.namespace).users.contains_key(*user))
     });
     let names = abridged(users.iter().map(ToString::to_string).collect()).join(", ");
     (!users.is_empty())

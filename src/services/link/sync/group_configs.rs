@@ -136,7 +136,7 @@ fn decide(
     synced: &BTreeMap<String, SyncedSetting>,
     reach: Reach,
 ) -> Result<(Vec<Record>, Vec<String>)> {
-    let id = Text::from(group);
+    let id = Text::from(&*link.stored(group));
     let present = metadata.queues().settings(&id).cloned().unwrap_or_default();
     // Another cluster's retry limit or time to live must not discard the records of a queue that runs here.
     let is_standby =

@@ -28,7 +28,7 @@ pub(crate) async fn raise_to(
             &environment
                 .context
                 .controller
-                .partition(&topic, partition)?,
+                .partition(&link.stored(&topic), partition)?,
         )?;
         Some(GroupOffset {
             topic,
@@ -96,7 +96,11 @@ pub(crate) async fn save(
     }
     for (topic, reversal) in reversed.into_values() {
         let queues = environment.read(|it| {
-            Vec::from_iter(it.queues().subscribers(topic.id).map(|it| it.0.to_string()))
+            Vec::from_iter(
+                it.queues()
+                    .subscribers(topic.id)
+                    .map(|it| ottla_base::namespace::local(it.0).to_owned()),
+            )
         });
         let queues = queues.into_iter().map(|name| EarlierGroup {
             name,

@@ -47,6 +47,7 @@ pub(crate) struct OffsetSync {
 /// A queue without its dead-letter topic discards failed records.
 async fn unconfigured_queues(
     environment: &Environment,
+    link: &Link,
     client: &mut Client,
     groups: &[SourceGroup],
 ) -> Vec<String> {
@@ -56,10 +57,13 @@ async fn unconfigured_queues(
         .filter(|it| it.offsets.is_share_group)
         .map(|it| it.offsets.group.as_str())
     {
-        if environment.read(|it| it.queues().settings(&group.into()).is_none())
-            && !group_configs(client, group)
-                .await
-                .is_ok_and(|all| all.values().all(|(_, is_set)| !is_set))
+        if environment.read(|it| {
+            it.queues()
+                .settings(&(&*link.stored(group)).into())
+                .is_none()
+        }) && !group_configs(client, group)
+            .await
+            .is_ok_and(|all| all.values().all(|(_, is_set)| !is_set))
         {
             warnings.push(format!(
                 "share group {group} has no configs here; copy the source's with `ottla migrate copy --only group-configs`, or use --sync-group-configs true"
@@ -157,7 +161,7 @@ impl OffsetSync {
         keep_reached(environment, link, &status, &behind, &mut due).await;
         let mut warnings = match link.syncs_group_configs {
             true => Vec::new(),
-            false => unconfigured_queues(environment, client, &due.groups).await,
+            false => unconfigured_queues(environment, link, client, &due.groups).await,
         };
         match self.commit(environment, link, due).await {
             Ok(skipped) => warnings.extend(skipped),

@@ -131,7 +131,10 @@ pub(crate) async fn commit(
     let (mut brokers, mut errors) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
     for all in groups.iter().map(|it| &it.offsets) {
         let GroupOffsets { group, offsets, .. } = all;
-        let Some((broker, _)) = context.node.leader(coordinator_of(environment, group)?) else {
+        let Some((broker, _)) = context
+            .node
+            .leader(coordinator_of(environment, &link.stored(group))?)
+        else {
             errors.push(unavailable(group));
             continue;
         };

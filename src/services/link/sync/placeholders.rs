@@ -4,6 +4,7 @@
 //! is still empty then. A record that slipped in before makes it a diverged mirror instead.
 
 use ottla_admin_client::links::topics::synced_configs;
+use ottla_base::namespace::{local, namespace_of};
 use ottla_client::Client;
 use ottla_state::links::{Link, LinkChange, Mirror, MirrorPhase, Reversal, ReversedPartition};
 use ottla_state::metadata::{ClusterMetadata, Record};
@@ -37,8 +38,12 @@ async fn demote(
         // Once applications have moved here, the topic may be theirs.
         if !(links.mirrors_of(&link.name)).any(|(_, it)| it.phase() == MirrorPhase::Promoted) {
             let names = (links.auto_created().iter()).filter_map(|id| metadata.topic_by_id(*id));
-            let names =
-                names.filter(|it| source.listed(&it.name).is_some_and(|it| !it.is_internal));
+            let names = names.filter(|it| {
+                namespace_of(&it.name) == link.namespace
+                    && source
+                        .listed(local(&it.name))
+                        .is_some_and(|it| !it.is_internal)
+            });
             topics.extend(names.filter_map(|it| MirroredTopic::read_any(metadata, &it.name)));
         }
         topics
@@ -60,8 +65,9 @@ async fn demote(
     topics.retain(|it| configs[&it.name].is_ok());
     let decide = |metadata: &ClusterMetadata| {
         check_unchanged(metadata, link)?;
-        let unchanged = (topics.iter())
-            .filter(|it| MirroredTopic::read_any(metadata, &it.name).as_ref() == Some(it));
+        let unchanged = (topics.iter()).filter(|it| {
+            MirroredTopic::read_any(metadata, &link.stored(&it.name)).as_ref() == Some(it)
+        });
         let records = unchanged.map(|topic| {
             let empty = ReversedPartition {
                 shared_end: Some(0),

@@ -71,7 +71,7 @@ pub(crate) async fn sync(
         return Ok(vec![why]);
     }
 
-    let (source, mut warnings) = match describe(client, &[]).await {
+    let (mut source, mut warnings) = match describe(client, &[]).await {
         Err(ClientError::Version { .. }) => {
             return Ok(vec!["the source cannot list its quotas".to_owned()]);
         }
@@ -82,10 +82,29 @@ pub(crate) async fn sync(
         entries => parse(entries?),
     };
 
+    if !link.namespace.is_empty() {
+        let is_of_address = |subject: &String| {
+            entity_of(subject).is_some_and(|it| it.contains_key(&EntityType::Ip))
+        };
+        let skipped = source.extract_if(.., |subject, _| is_of_address(subject));
+        warnings.extend(skipped.map(|it| {
+            format!(
+                "the quota of {} is not copied, because it would apply to all tenants",
+                it.0
+            )
+        }));
+    }
     let synced = environment.read(|it| settings::synced(it, link, SettingKind::Quota));
     if reach == Reach::Reversed {
-        let local =
-            environment.read(|it| Vec::from_iter(it.access().quotas.0.keys().map(subject_of)));
+        let local = environment.read(|it| {
+            Vec::from_iter(
+                it.access_in(&link.namespace)
+                    .quotas
+                    .0
+                    .keys()
+                    .map(subject_of),
+            )
+        });
         let only_here = local
             .into_iter()
             .filter(|it| !source.contains_key(it) && !synced.contains_key(it));
@@ -100,8 +119,11 @@ pub(crate) async fn sync(
     for subjects in subjects.chunks(ENTITIES_PER_ENTRY) {
         let decide = |metadata: &ClusterMetadata| {
             check_unchanged(metadata, link)?;
-            let (quotas, mut records, mut kept) =
-                (&metadata.access().quotas, Vec::new(), Vec::new());
+            let (quotas, mut records, mut kept) = (
+                &metadata.access_in(&link.namespace).quotas,
+                Vec::new(),
+                Vec::new(),
+            );
             let mut count = quotas.0.len();
             for (subject, entity) in subjects.iter().filter_map(|it| Some((*it, entity_of(it)?))) {
                 let rate = |quota: &Quota| {
@@ -119,7 +141,7 @@ pub(crate) async fn sync(
                     let rate = value.as_ref().and_then(|it| Rate::new(it.parse().ok()?));
                     let change = Quota::from_name(name)
                         .map(|it| AccessChange::Quota(entity.clone(), it, rate));
-                    records.extend(change.map(Record::Access));
+                    records.extend(change.map(|it| Record::access_in(&link.namespace, it)));
                 }
                 kept.extend((plan.kept.iter()).map(|name| {
                     format!(

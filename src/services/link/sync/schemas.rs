@@ -13,6 +13,7 @@ use ottla_admin_client::schema_import::catalog::{
 };
 use ottla_admin_client::schema_import::plan::{IMPORT, Plan};
 use ottla_admin_client::schema_import::{apply, download};
+use ottla_base::namespace::tenant_of;
 use ottla_cli_common::connect::Failure;
 use ottla_net::BoxFuture;
 use ottla_server::schemas::RegistryRequest;
@@ -39,7 +40,14 @@ impl Registry for Local<'_> {
         body: Bytes,
     ) -> BoxFuture<'a, Result<(u16, Bytes), RegistryError>> {
         let context = &self.0.context;
-        let mut principal = context.security.principal(&format!("link/{}", self.1.name));
+        let (link, namespace) = (&self.1.name, &self.1.namespace);
+        let mut principal = match namespace.as_str() {
+            "" => context.security.principal(&format!("link/{link}")),
+            _ => context
+                .security
+                .principal(&format!("link/{link}@{}", tenant_of(namespace)))
+                .in_tenant(namespace),
+        };
         principal.is_super = true;
         let request = RegistryRequest {
             principal,

@@ -7,6 +7,7 @@ use ottla_admin_client::impact::counted;
 use ottla_admin_client::links::MirrorState;
 use ottla_admin_client::links::topics::synced_configs;
 use ottla_base::ids::TopicId;
+use ottla_base::namespace::local;
 use ottla_client::Client;
 use ottla_controller::avoided_brokers::avoided_brokers;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
@@ -111,7 +112,9 @@ pub(crate) async fn discover<'a>(
 
 /// Returns whether a topic is a mirror of `link`, or `None` if it does not exist.
 fn is_mirror_of(metadata: &ClusterMetadata, link: &Link, name: &str) -> Option<bool> {
-    let mirror = metadata.links().mirror(metadata.topic(name)?.id);
+    let mirror = metadata
+        .links()
+        .mirror(metadata.topic(&link.stored(name))?.id);
     Some(mirror.is_some_and(|it| it.link == link.name))
 }
 
@@ -125,14 +128,14 @@ pub(crate) fn preview(
     let mut check = |mut topics: Vec<(NewTopic, Option<Mirror>)>| {
         // The running link may have created some of the mirrors since they were discovered.
         environment.read(|metadata| {
-            topics.retain(|it| is_mirror_of(metadata, link, &it.0.name) != Some(true));
+            topics.retain(|it| is_mirror_of(metadata, link, local(&it.0.name)) != Some(true));
         });
         let decide = creation(environment, topics, false);
         let (records, refused) = environment.read(decide);
         problems.extend(refused);
         for record in records {
             if let Record::TopicCreated(topic) = record {
-                names.push(topic.name);
+                names.push(local(&topic.name).to_owned());
             }
         }
     };
@@ -146,7 +149,7 @@ pub(crate) fn preview(
         partitions += count;
         let configs = environment.read(|it| differences(environment, it, &Values::new(), configs));
         let topic = NewTopic {
-            name: (*name).to_owned(),
+            name: link.stored(name).into_owned(),
             partitions: count.try_into().expect("it is limited"),
             replication_factor: -1,
             assignments: Vec::new(),
@@ -212,7 +215,7 @@ pub(crate) async fn sync(
         if let Ok(topic) = source.origin_of(&mirror)
             && !mirror.mirror.is_placeholder
             && topic.partitions.len() > mirror.partitions
-            && let Err(why) = grow(environment, &mirror, topic.partitions.len()).await
+            && let Err(why) = grow(environment, link, &mirror, topic.partitions.len()).await
         {
             problems.push(format!(
                 "cannot add partitions to topic {}: {why}",
@@ -283,7 +286,10 @@ fn new_mirror(
         ..Default::default()
     };
     let count = count.try_into().expect("it is limited");
-    (new_topic(environment, name, count, configs), Some(mirror))
+    (
+        new_topic(environment, &link.stored(name), count, configs),
+        Some(mirror),
+    )
 }
 
 /// Like [`new_mirror`], but keeps the replication factor and the local configs of the present topic.
@@ -295,14 +301,12 @@ pub(crate) fn replacement(
     configs: &Values,
 ) -> (NewTopic, Option<Mirror>) {
     let (mut topic, mirror) = new_mirror(environment, link, name, source, configs);
-    if let Some(old) = environment.read(|it| it.topic(name).cloned()) {
+    if let Some(old) = environment.read(|it| it.topic(&link.stored(name)).cloned()) {
         let replicas = old.partitions.iter().map(Vec::len).min();
         topic.replication_factor = replicas.and_then(|it| it.try_into().ok()).unwrap_or(-1);
-        let mut local = old.configs.clone();
-        local.retain(|name, _| {
-            !configs.contains_key(name) && !name.ends_with(".throttled.replicas")
-        });
-        (topic.configs).extend(local.into_iter().map(|(name, value)| (name, Some(value))));
+        let mut own = old.configs.clone();
+        own.retain(|name, _| !configs.contains_key(name) && !name.ends_with(".throttled.replicas"));
+        (topic.configs).extend(own.into_iter().map(|(name, value)| (name, Some(value))));
     }
     (topic, mirror)
 }
@@ -423,7 +427,7 @@ fn creation(
                         records.push(source_records::of_new_mirror(
                             metadata,
                             link,
-                            (name, id),
+                            (local(name), id),
                             partitions,
                         ));
                     }
@@ -435,13 +439,18 @@ fn creation(
     }
 }
 
-async fn grow(environment: &Environment, topic: &MirroredTopic, count: usize) -> Result<()> {
+async fn grow(
+    environment: &Environment,
+    link: &Link,
+    topic: &MirroredTopic,
+    count: usize,
+) -> Result<()> {
     let (context, count) = (
         &environment.context,
         count.min(topic.partitions + PARTITIONS_PER_REQUEST_MAX),
     );
     let more = NewPartitions {
-        name: topic.name.clone(),
+        name: link.stored(&topic.name).into_owned(),
         count: count.try_into().expect("it is limited"),
         assignments: None,
         start: context.draw_start(),

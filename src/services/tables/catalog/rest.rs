@@ -245,7 +245,13 @@ impl RestCatalog {
     }
 
     /// Sends a request, and logs in again if the token has expired.
-    async fn call(&self, method: Method, path: &[&str], body: Option<&Value>) -> Result<Response> {
+    async fn call(
+        &self,
+        method: Method,
+        path: &[String],
+        body: Option<&Value>,
+    ) -> Result<Response> {
+        let path = &Vec::from_iter(path.iter().map(String::as_str));
         let response = self
             .send(&self.session().await?, method.clone(), path, &[], body)
             .await?;
@@ -257,8 +263,17 @@ impl RestCatalog {
             .await
     }
 
-    fn path<'a>(&'a self, table: &'a str) -> [&'a str; 4] {
-        ["namespaces", &self.tables.namespace, "tables", table]
+    fn path(&self, table: &str) -> [String; 4] {
+        // Each tenant has a namespace of its own, such as `kafka_acme_5f3a9c21`.
+        let (tenant, table) = ottla_base::namespace::split(table);
+        let suffix = tenant.trim_end_matches('/').replace(['@', '.', '-'], "_");
+        [
+            "namespaces",
+            &format!("{}{suffix}", self.tables.namespace),
+            "tables",
+            table,
+        ]
+        .map(str::to_owned)
     }
 
     pub(super) async fn load(&self, table: &str) -> Result<Option<Loaded>> {
@@ -271,7 +286,7 @@ impl RestCatalog {
     pub(super) async fn create(&self, table: &str, metadata: &Metadata) -> Result<Option<Loaded>> {
         let path = self.path(table);
         if self.call(Method::GET, &path[..2], None).await?.0 == NOT_FOUND {
-            let namespace = json!({"namespace": [self.tables.namespace], "properties": {}});
+            let namespace = json!({"namespace": [path[1]], "properties": {}});
             let response = self
                 .call(Method::POST, &path[..1], Some(&namespace))
                 .await?;
@@ -280,7 +295,7 @@ impl RestCatalog {
             }
         }
         let mut request = json!({
-            "name": table, "location": metadata.location, "schema": metadata.schema(),
+            "name": path[3], "location": metadata.location, "schema": metadata.schema(),
             "partition-spec": Progress::read(metadata)?.spec(metadata)?, "properties": metadata.properties,
         });
         request["properties"]["format-version"] = "2".into();

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_base::namespace::{local, namespace_of};
 use ottla_schema::Schema;
 use ottla_schema::framing::SchemaRef;
 use ottla_server::Context;
@@ -37,13 +38,13 @@ impl Registry {
                 .unwrap_or_default();
             let rules = broker.controller.topic_config(metadata, &configs).schemas;
             (
-                Arc::clone(metadata.schemas()),
+                Arc::clone(metadata.schemas_in(namespace_of(&view.name))),
                 configs,
                 rules.and_then(|it| it.value),
             )
         });
         let context = schema_context(&configs, false).map_or_else(|| ".".to_owned(), |it| it.0);
-        let subject = qualify(&context, &format!(":{context}:{}-value", view.name));
+        let subject = qualify(&context, &format!(":{context}:{}-value", local(&view.name)));
         let subject = alias_of(&store, &subject).unwrap_or(subject);
         let has_subject = store.versions(&subject).next().is_some();
         Self {

@@ -9,6 +9,7 @@ use ottla_protocol::value::Text;
 use super::group::Group;
 use super::pending::{PENDING_KEY, PendingOffsets};
 use super::record::{GroupValue, Key, decode_key, offsets_of};
+use super::scoped::Scoped;
 use super::setup::Setup;
 use super::share::SHARE_KEY;
 use super::streams::record::{self as streams_record, STREAMS_KEY};
@@ -174,7 +175,7 @@ impl GroupLoader {
         for (id, mut group) in streams {
             // As above, a change of the group's type may have been committed only in part.
             if groups.get(&id).is_none_or(Group::is_empty) {
-                group.finish_restore(now, &*setup.topics);
+                group.finish_restore(now, &Scoped::new(&setup.topics, &id));
                 groups.insert(id, Group::Streams(group));
             }
         }

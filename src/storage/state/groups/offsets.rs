@@ -18,6 +18,7 @@ use super::record::{
 };
 pub use super::response::ExpiryCursor;
 use super::response::{Effects, GroupResponse};
+use super::scoped::local_name;
 use super::shard::GroupShard;
 use super::{Now, Ticket};
 use crate::last_values::LastValues;
@@ -205,8 +206,8 @@ impl GroupShard {
                 continue;
             };
             let mut is_read = |group: &Group| match group {
-                Group::Consumer(group) => group.is_subscribed(&offset.topic),
-                Group::Streams(group) => group.is_subscribed(&offset.topic),
+                Group::Consumer(group) => group.is_subscribed(&local_name(&offset.topic)),
+                Group::Streams(group) => group.is_subscribed(&local_name(&offset.topic)),
                 Group::Share(_) => false,
                 Group::Classic(group) => {
                     let topics = subscribed
@@ -214,7 +215,7 @@ impl GroupShard {
                         .or_insert_with(|| group.subscribed());
                     topics
                         .as_ref()
-                        .is_none_or(|topics| topics.contains(&offset.topic))
+                        .is_none_or(|topics| topics.contains(&local_name(&offset.topic)))
                 }
             };
             // Do not expire an offset with a pending transactional commit, because it stays in
@@ -362,7 +363,7 @@ impl GroupShard {
 
         let mut codes = Vec::with_capacity(topics.len());
         for (topic, partitions) in topics {
-            if is_read(topic) {
+            if is_read(&local_name(topic)) {
                 codes.push(ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC);
                 continue;
             }

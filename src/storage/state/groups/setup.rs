@@ -22,6 +22,11 @@ pub trait Topics {
     fn name(&self, id: TopicId) -> Option<Text>;
     /// Returns the names of all topics.
     fn names(&self) -> Vec<Text>;
+    /// Returns at least the names in one namespace.
+    #[doc(hidden)]
+    fn names_in(&self, _namespace: &str) -> Vec<Text> {
+        self.names()
+    }
     /// Returns the names of the topics that were created, deleted or expanded since `version`, or
     /// `None` if these changes are unknown.
     fn names_since(&self, version: u64) -> Option<Vec<Text>>;

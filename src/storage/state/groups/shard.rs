@@ -23,6 +23,7 @@ use super::loading::GroupLoader;
 use super::pending::PendingOffsets;
 use super::record::{Record, group_key, offsets_of};
 use super::response::{Effects, GroupResponse};
+use super::scoped::Scoped;
 use super::setup::{Limits, Setup, Topics};
 use super::{Moment, Now, Ticket, share};
 use crate::last_values::LastValues;
@@ -130,6 +131,31 @@ impl Shard for GroupShard {
 }
 
 impl GroupShard {
+    /// Returns whether the group exists.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has(&self, id: &Text) -> bool {
+        self.groups.contains_key(id)
+    }
+
+    /// Lists the groups whose ids start with `namespace`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn list_in(&self, namespace: &str) -> Vec<ListedGroup> {
+        let from = self.groups.range(Text::from(namespace)..);
+        from.take_while(|it| it.0.starts_with(namespace))
+            .map(|(id, group)| group.listed(id))
+            .collect()
+    }
+
+    /// Counts the groups in a namespace other than the default one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn count_in(&self, namespace: &str) -> usize {
+        let from = self.groups.range(Text::from(namespace)..);
+        from.take_while(|it| it.0.starts_with(namespace)).count()
+    }
+
     /// Loads all committed groups in one call. Returns the shard and a description of each
     /// unreadable record.
     #[doc(hidden)]
@@ -155,7 +181,7 @@ impl GroupShard {
     ) -> Option<T> {
         let group = self.groups.get_mut(id)?;
         let before = group.next_deadline();
-        let changed = change(group, &*self.topics);
+        let changed = change(group, &Scoped::new(&self.topics, id));
         let after = group.next_deadline();
 
         if matches!(group, Group::Classic(group) if group.must_store()) {
@@ -194,14 +220,14 @@ impl GroupShard {
         let Some(Group::Consumer(group)) = self.remove_group(id) else {
             return;
         };
-        let group = group.into_classic(now, &self.limits, &*self.topics, out);
+        let group = group.into_classic(now, &self.limits, &Scoped::new(&self.topics, id), out);
         self.put(id, Group::Classic(group));
     }
 
     /// Handles JoinGroup.
     pub fn join(&mut self, now: Now, id: &Text, join: JoinRequest, out: &mut Effects) {
         let sessions = self.limits.session_ms_min..=self.limits.session_ms_max;
-        let code = if id.is_empty() {
+        let code = if ottla_base::namespace::local(id).is_empty() {
             Some(ErrorCode::INVALID_GROUP_ID)
         } else if !sessions.contains(&join.session_timeout_ms) {
             Some(ErrorCode::INVALID_SESSION_TIMEOUT)
@@ -277,7 +303,7 @@ impl GroupShard {
             self.retire(id, out);
             self.put(id, Group::Classic(classic::Group::new(id.clone(), now)));
         } else if let Some(Group::Consumer(group)) = self.remove_group(id) {
-            let group = group.into_classic(now, &self.limits, &*self.topics, out);
+            let group = group.into_classic(now, &self.limits, &Scoped::new(&self.topics, id), out);
             self.put(id, Group::Classic(group));
         }
         Ok(())
@@ -437,7 +463,13 @@ impl GroupShard {
                         ),
                     });
                 }
-                let group = consumer::Group::from_classic(id, classic, &limits, now, &*self.topics);
+                let group = consumer::Group::from_classic(
+                    id,
+                    classic,
+                    &limits,
+                    now,
+                    &Scoped::new(&self.topics, id),
+                );
                 let refused = |consumer::MigrationError(message)| GroupError {
                     code: ErrorCode::GROUP_ID_NOT_FOUND,
                     message,
@@ -474,7 +506,7 @@ impl GroupShard {
     #[must_use]
     pub fn describe_consumers(&self, id: &Text) -> DescribedConsumers {
         match self.consumers(id) {
-            Ok(group) => group.describe(&*self.topics),
+            Ok(group) => group.describe(&Scoped::new(&self.topics, id)),
             Err(refusal) => DescribedConsumers {
                 error_code: refusal.code,
                 error_message: Some(refusal.message.into()),
@@ -504,10 +536,7 @@ impl GroupShard {
     /// Lists all groups.
     #[must_use]
     pub fn list(&self) -> Vec<ListedGroup> {
-        self.groups
-            .iter()
-            .map(|(id, group)| group.listed(id))
-            .collect()
+        self.list_in("")
     }
 
     /// Iterates over the state name and member count of each group.

@@ -92,7 +92,7 @@ impl ShareHeartbeat {
     pub(super) fn check(&self, group: &Text) -> Result<(), GroupError> {
         let message = if self.member.member_id.trim().is_empty() {
             "MemberId can't be empty."
-        } else if group.trim().is_empty() {
+        } else if ottla_base::namespace::local(group).trim().is_empty() {
             "GroupId can't be empty."
         } else if self
             .member

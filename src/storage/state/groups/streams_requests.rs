@@ -7,6 +7,7 @@ use ottla_protocol::value::Text;
 use super::consumer::GroupError;
 use super::group::Group;
 use super::response::Effects;
+use super::scoped::Scoped;
 use super::setup::Topics;
 use super::shard::GroupShard;
 use super::share::group_error;
@@ -38,7 +39,8 @@ impl GroupShard {
         }
 
         let mut group = streams::Group::new(id.clone(), now);
-        let outcome = group.heartbeat(now, &limits, heartbeat, &*self.topics, out)?;
+        let outcome =
+            group.heartbeat(now, &limits, heartbeat, &Scoped::new(&self.topics, id), out)?;
         self.retire(id, out);
         self.put(id, Group::Streams(group));
         Ok(outcome)

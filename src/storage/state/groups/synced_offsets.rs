@@ -61,7 +61,7 @@ impl GroupShard {
             {
                 continue;
             }
-            if is_read(&topic)
+            if is_read(&super::scoped::local_name(&topic))
                 || self.pending.has_any(&key)
                 || present.is_some_and(|it| !it.is_synced())
             {

@@ -76,6 +76,10 @@ pub struct Link {
     /// Whether quotas are synced.
     #[prost(bool, tag = "18")]
     pub syncs_quotas: bool,
+    /// The namespace of the tenant that it mirrors into.
+    #[doc(hidden)]
+    #[prost(string, tag = "19")]
+    pub namespace: String,
 }
 
 /// The state of a link's schema sync.
@@ -165,6 +169,15 @@ pub struct Mirror {
     /// Whether this is an auto-created topic that only waits to be replaced. Requires cluster version 17.
     #[prost(bool, tag = "18")]
     pub is_placeholder: bool,
+}
+
+impl Link {
+    /// Returns the name under which this cluster stores a topic or a group of the source.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stored<'a>(&self, name: &'a str) -> std::borrow::Cow<'a, str> {
+        ottla_base::namespace::qualify(&self.namespace, name)
+    }
 }
 
 impl Mirror {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_base::ids::{ProducerId, TopicId};
+use ottla_base::namespace::{qualify, split};
 use prost::Message;
 
 use super::records::{
@@ -86,9 +87,17 @@ impl LinkRegistry {
 
     /// Iterates over the links that have added an ACL.
     pub fn owners_of(&self, acl: &Acl) -> impl Iterator<Item = &str> {
+        self.owners_in("", acl)
+    }
+
+    /// Like [`Self::owners_of`], for an ACL of the tenant with this namespace.
+    #[doc(hidden)]
+    pub fn owners_in(&self, namespace: &str, acl: &Acl) -> impl Iterator<Item = &str> {
         self.acls
             .iter()
-            .filter(|it| it.1.contains(acl))
+            .filter(move |it| {
+                it.1.contains(acl) && self.get(it.0).is_some_and(|it| it.namespace == namespace)
+            })
             .map(|it| it.0.as_str())
     }
 
@@ -100,22 +109,26 @@ impl LinkRegistry {
 
     /// Returns the ids that producers of other clusters than `source` may have. `next` is this
     /// cluster's next unreserved id.
-    pub(crate) fn ids_of_others(&self, source: &str, next: ProducerId) -> Vec<ProducerIdRange> {
+    pub(crate) fn ids_of_others(
+        &self,
+        (namespace, source): (&str, &str),
+        next: ProducerId,
+    ) -> Vec<ProducerIdRange> {
         let ProducerIdHistory {
             first,
             issued,
             sources,
         } = &self.producer_ids;
-        if sources.iter().any(|it| it != source) {
+        let mut sources = sources.iter().map(|it| split(it));
+        if sources.any(|it| it.0 == namespace && it.1 != source) {
             return vec![ProducerIdRange {
                 start: 0,
                 end: i64::MAX,
             }];
         }
-        if self
-            .iter()
-            .any(|it| it.source_cluster == source && it.has_distinct_producer_ids)
-        {
+        if self.iter().any(|it| {
+            it.namespace == namespace && it.source_cluster == source && it.has_distinct_producer_ids
+        }) {
             return Vec::new();
         }
         [
@@ -141,9 +154,10 @@ impl LinkRegistry {
             LinkChange::Mirror(topic, mirror) => {
                 if let Some(link) = self.links.get(&mirror.link)
                     && mirror.phase() == MirrorPhase::Promoting
-                    && !history.sources.contains(&link.source_cluster)
+                    && let source = qualify(&link.namespace, &link.source_cluster).into_owned()
+                    && !history.sources.contains(&source)
                 {
-                    history.sources.push(link.source_cluster.clone());
+                    history.sources.push(source);
                 }
                 self.auto_created.remove(&topic);
                 self.mirrors.insert(topic, *mirror);
@@ -311,7 +325,7 @@ mod tests {
         links.apply(LinkChange::Removed(name), &mut next);
         let is_shared = |source, id| {
             links
-                .ids_of_others(source, next)
+                .ids_of_others(("", source), next)
                 .iter()
                 .any(|it| it.contains(ProducerId(id)))
         };

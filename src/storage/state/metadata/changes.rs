@@ -20,6 +20,7 @@ use super::storage::StorageChange;
 use crate::access;
 use crate::links::LinkChange;
 use crate::tables::TableChange;
+use crate::tenants::TenantChange;
 use crate::topic_config::DURABILITY;
 
 impl ClusterMetadata {
@@ -29,7 +30,9 @@ impl ClusterMetadata {
         if !record.is_independent()
             && !matches!(
                 record,
-                Record::Schema(_) | Record::Storage(StorageChange::PartitionRestored(..))
+                Record::Schema(_)
+                    | Record::Tenant(TenantChange::Schema(..))
+                    | Record::Storage(StorageChange::PartitionRestored(..))
             )
         {
             self.changes.metadata_changed = at;
@@ -50,6 +53,12 @@ impl ClusterMetadata {
                 return;
             }
             Record::Link(LinkChange::Mirror(topic, _)) => (all_of(*topic), None),
+            Record::Tenant(TenantChange::ViewSet(view)) => {
+                (all_of(view.id), Some(view.name.clone()))
+            }
+            Record::Tenant(TenantChange::ViewDeleted(id)) => {
+                (all_of(*id), self.tenants.views().name_of(*id).cloned())
+            }
             // The table moves to the topic that now has its name.
             Record::Table(TableChange::Rebuilt(name)) => match self.topic(name) {
                 Some(topic) => (all_of(topic.id), None),
@@ -91,7 +100,13 @@ impl ClusterMetadata {
                 access::AccessChange::Enforced(_)
                 | access::AccessChange::AclAdded(_)
                 | access::AccessChange::AclRemoved(_),
-            ) => {
+            )
+            | Record::Tenant(TenantChange::Access(
+                _,
+                access::AccessChange::Enforced(_)
+                | access::AccessChange::AclAdded(_)
+                | access::AccessChange::AclRemoved(_),
+            )) => {
                 self.changes.rights_changed = at;
                 return;
             }
@@ -112,10 +127,21 @@ impl ClusterMetadata {
             | Record::Directory(DirectoryChange::DeclaredLost(_))
             | Record::Link(_)
             | Record::Queue(_)
+            | Record::Tenant(_)
             | Record::Schema(_)
             | Record::Storage(_)
             | Record::LevelRaised { .. } => return,
         };
+        if let Record::TopicDeleted { topic } | Record::PartitionsAdded { topic, .. } = record {
+            // Groups that read the topic through a view are affected too.
+            for view in self.tenants.views().of_source(*topic) {
+                self.changes.push(Change {
+                    at,
+                    span,
+                    topic: Some(view.name.clone()),
+                });
+            }
+        }
         self.changes.push(Change { at, span, topic });
     }
 
@@ -170,6 +196,10 @@ impl ClusterMetadata {
                 TableChange::Created(..) | TableChange::Dropped(..) | TableChange::Feature(..),
             ) => true,
             Record::Schema(update) => self.schemas.accepts(update),
+            Record::Tenant(TenantChange::Schema(namespace, update)) => self
+                .tenants
+                .get(namespace)
+                .is_some_and(|it| it.schemas.accepts(update)),
             Record::Storage(StorageChange::PartitionRestored(partition, _)) => {
                 let source = self.storage.pending_restore(*partition);
                 source.is_some_and(|source| source.requested <= version)

@@ -54,6 +54,9 @@ impl ClusterVersion {
     /// Adds Iceberg tables.
     #[doc(hidden)]
     pub const TABLES: Self = Self(17);
+    /// Adds tenants and views.
+    #[doc(hidden)]
+    pub const TENANTS: Self = Self(17);
     /// The highest cluster version that this binary supports. The `next-level` test feature adds
     /// one to simulate a future release.
     pub const NEWEST: Self =

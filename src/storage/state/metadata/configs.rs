@@ -79,7 +79,8 @@ impl ClusterMetadata {
                 "Default topic resources are not allowed.",
             )),
             (TYPE_TOPIC, name) => {
-                super::names::check_name(name)?;
+                super::names::check_stored_name(name)?;
+                self.check_not_a_view(name)?;
                 let unknown = || {
                     ControllerError::new(
                         ErrorKind::UnknownTopic,
@@ -261,6 +262,7 @@ impl ClusterMetadata {
             Resource::Topic(id) => {
                 let name = &self.topics[&id].name;
                 self.check_tiering(name, present, values)?;
+                self.check_views_of(id, [present, values])?;
                 self.check_table_configs((id, name), present, values)
             }
             Resource::Broker(_) | Resource::AllBrokers => {

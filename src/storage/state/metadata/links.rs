@@ -23,7 +23,7 @@ impl ClusterMetadata {
     pub fn why_read_only(&self, topic: TopicId) -> Option<String> {
         let (link, name) = (
             &self.links.unpromoted(topic)?.link,
-            &self.topic_by_id(topic)?.name,
+            ottla_base::namespace::local(&self.topic_by_id(topic)?.name),
         );
         Some(format!(
             "Topic {name} is a read-only mirror of cluster link {link}. Use the source cluster, or run `ottla link promote {link}`."
@@ -33,8 +33,13 @@ impl ClusterMetadata {
     /// Returns the ids that producers which do not come from a link's source may have.
     #[must_use]
     pub fn producer_ids_beside(&self, link: &str) -> Vec<ProducerIdRange> {
-        let source = self.links.get(link).map_or("", |it| &it.source_cluster);
-        self.links.ids_of_others(source, self.next_producer_id)
+        let link = self.links.get(link);
+        let source = link.map_or(("", ""), |it| (&*it.namespace, &*it.source_cluster));
+        let mut ranges = self.links.ids_of_others(source, self.next_producer_id);
+        if let Some(tenant) = self.tenants.get(source.0) {
+            ranges.retain(|it| it.end > tenant.settings.first_producer_id);
+        }
+        ranges
     }
 
     /// Returns the record that moves new producer ids far above `used`, unless they already are.

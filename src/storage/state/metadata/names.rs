@@ -66,3 +66,21 @@ pub fn check_name(name: &str) -> Result<(), ControllerError> {
 pub(super) fn collision_key(name: &str) -> String {
     name.replace('.', "_")
 }
+
+/// Like [`check_name`], for a name that may have a namespace.
+///
+/// # Errors
+/// Fails if the name after the namespace is invalid.
+pub fn check_stored_name(name: &str) -> Result<(), ControllerError> {
+    check_name(ottla_base::namespace::local(name))
+}
+
+/// Like [`check_stored_name`], for a new topic or view. The internal topics are those of the default tenant.
+pub(super) fn check_new_name(name: &str) -> Result<(), ControllerError> {
+    let local = ottla_base::namespace::local(name);
+    if local.len() < name.len() && is_internal(local) {
+        let why = format!("The name {local} is reserved for an internal topic.");
+        return Err(ControllerError::new(ErrorKind::InvalidTopic, why));
+    }
+    check_name(local)
+}

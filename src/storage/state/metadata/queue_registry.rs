@@ -141,6 +141,23 @@ pub struct QueueRegistry {
 }
 
 impl QueueRegistry {
+    /// Iterates over the groups with configs in a namespace other than the default one.
+    pub(super) fn configured_in<'a>(
+        &'a self,
+        namespace: &'a str,
+    ) -> impl Iterator<Item = &'a Text> {
+        let from = self.configs.range(Text::from(namespace)..).map(|it| it.0);
+        from.take_while(move |it| it.starts_with(namespace))
+    }
+
+    /// Counts the subscriptions in a namespace other than the default one.
+    pub(super) fn subscriptions_in(&self, namespace: &str) -> usize {
+        let from = self
+            .by_group
+            .range((Text::from(namespace), TopicId::ZERO)..);
+        from.take_while(|it| it.0.starts_with(namespace)).count()
+    }
+
     /// Returns a group's effective configs.
     #[must_use]
     pub fn config(&self, group: &Text) -> Arc<GroupConfig> {

@@ -11,6 +11,7 @@ use super::queue_registry::{GroupSettings, QueueChange, QueueRegistry, Subscript
 use super::record::Record;
 use super::state::ClusterMetadata;
 use crate::group_config::{self, ASSIGNMENT_MODE, RETENTION_HOLD, STRICT_RECORD_LIMIT};
+use crate::tenants::Limit;
 use crate::topic_config::{DEAD_LETTER_ENABLE, RETENTION_QUEUES, Values, WAIT_FOR_QUEUES};
 
 /// The maximum length of the ID of a share group, or of any group that has configs. The ID is part
@@ -92,6 +93,10 @@ impl ClusterMetadata {
             let why = format!("At most {SUBSCRIPTIONS_MAX} groups can have configs.");
             return Err(ControllerError::new(ErrorKind::Limit, why));
         }
+        if present.is_none() {
+            let count = |it: &str| self.queues.configured_in(it).count() + 1;
+            self.check_derived_limit(group, (Limit::Groups, 1, "groups with configs"), count)?;
+        }
         let change = QueueChange::Configured(group.detached(), settings);
         Ok(vec![Record::Queue(change)])
     }
@@ -130,6 +135,14 @@ impl ClusterMetadata {
             };
             let change = QueueChange::Subscribed(group.detached(), topic.id, subscription);
             records.push(Record::Queue(change));
+        }
+        if !records.is_empty() {
+            let count = |it: &str| self.queues.subscriptions_in(it) + records.len();
+            self.check_derived_limit(
+                group,
+                (Limit::Groups, 2, "subscriptions of share groups"),
+                count,
+            )?;
         }
         Ok(records)
     }

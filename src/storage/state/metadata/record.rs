@@ -18,6 +18,7 @@ use crate::links::LinkChange;
 use crate::schemas::SchemaUpdate;
 use crate::state_codec::{Reader, StateError, Writer};
 use crate::tables::TableChange;
+use crate::tenants::TenantChange;
 use crate::topic_config::Values;
 
 const CLUSTER_BOOTSTRAPPED: u8 = 1;
@@ -61,6 +62,7 @@ const LINK: u8 = 24;
 const DIRECTORY: u8 = 25;
 /// Requires cluster version 17.
 const TABLE: u8 = 26;
+const TENANT: u8 = 27;
 
 // Kafka's resource type codes. `RESOURCE_ALL_BROKERS` is specific to Ottla.
 const RESOURCE_TOPIC: u8 = 2;
@@ -259,6 +261,9 @@ pub enum Record {
     /// An Iceberg table has changed.
     #[doc(hidden)]
     Table(TableChange),
+    /// A tenant or a view was changed.
+    #[doc(hidden)]
+    Tenant(TenantChange),
 }
 
 /// Encodes records as a single log entry, so that they take effect atomically.
@@ -403,6 +408,10 @@ impl Record {
                 out.u8(TABLE);
                 change.write(out);
             }
+            Self::Tenant(change) => {
+                out.u8(TENANT);
+                change.write(out);
+            }
             Self::Client(change) => {
                 out.u8(CLIENT);
                 change.write(out);
@@ -493,6 +502,7 @@ impl Record {
             LINK => Self::Link(LinkChange::read(from)?),
             DIRECTORY => Self::Directory(DirectoryChange::read(from)?),
             TABLE => Self::Table(TableChange::read(from)?),
+            TENANT => Self::Tenant(TenantChange::read(from)?),
             CLIENT => Self::Client(ClientChange::read(from)?),
             STORAGE => Self::Storage(StorageChange::read(from)?),
             BROKER_LOST => Self::BrokerLost {

@@ -6,13 +6,15 @@ use std::collections::BTreeSet;
 
 use super::error::{ControllerError, ErrorKind};
 use super::limits::request_too_large;
-use super::names::{TRANSACTIONS_TOPIC, check_name, is_internal};
+use super::names::{TRANSACTIONS_TOPIC, check_new_name, is_internal};
 use super::queue_registry::QueueChange;
 use super::record::{Record, Resource, Topic, encode_entry};
 use super::state::{ClusterMetadata, PARTITIONS_PER_REQUEST_MAX, REPLICAS_PER_BROKER_MAX};
 use super::storage::{HistoryChange, RestoreRequest, StorageChange};
 use super::topics::RequestAllocations;
+use crate::access::Access;
 use crate::access::{AccessChange, Permission};
+use crate::tenants::TenantChange;
 use crate::topic_config::Values;
 
 /// The size at which an entry of a restore is complete.
@@ -104,15 +106,33 @@ impl ClusterMetadata {
         records.extend(schemas.map(Record::Storage));
         // Tokens are left out, because a restore would revive revoked ones.
         records.extend(self.clients.subscription_changes().map(Record::Client));
-        records.extend(self.access_changes().into_iter().map(Record::Access));
+        records.extend(self.tenants.outline().into_iter().map(Record::Tenant));
+        for tenant in self.tenants.iter() {
+            let namespace = &tenant.settings.namespace;
+            let schemas = in_parts(tenant.schemas.items(), |item| item.size_bytes()).into_iter();
+            records
+                .extend(schemas.map(|it| {
+                    Record::Tenant(TenantChange::SchemasRestored(namespace.clone(), it))
+                }));
+            let enforced = AccessChange::Enforced(tenant.access.is_enforced);
+            let access = Self::access_changes(&tenant.access)
+                .into_iter()
+                .chain([enforced]);
+            records.extend(access.map(|it| Record::access_in(namespace, it)));
+        }
+        records.extend(
+            Self::access_changes(&self.access)
+                .into_iter()
+                .map(Record::Access),
+        );
         in_parts(records.into_iter(), encoded_size)
     }
 
     /// Returns the users, ACLs and quotas. Whatever restricts clients is last, so that the operator
     /// can repeat an interrupted restore.
-    fn access_changes(&self) -> Vec<AccessChange> {
+    fn access_changes(access: &Access) -> Vec<AccessChange> {
         let mut changes = Vec::new();
-        for (user, credentials) in &self.access.users {
+        for (user, credentials) in &access.users {
             for (hash, it) in credentials {
                 changes.push(AccessChange::Credential(
                     user.clone(),
@@ -121,7 +141,7 @@ impl ClusterMetadata {
                 ));
             }
         }
-        let acls = self.access.acls.iter().cloned();
+        let acls = access.acls.iter().cloned();
         let (allowing, denying): (Vec<_>, Vec<_>) =
             acls.partition(|acl| acl.permission == Permission::Allow);
         changes.extend(
@@ -130,7 +150,7 @@ impl ClusterMetadata {
                 .chain(denying)
                 .map(AccessChange::AclAdded),
         );
-        for (entity, quotas) in &self.access.quotas.0 {
+        for (entity, quotas) in &access.quotas.0 {
             for (quota, rate) in quotas {
                 changes.push(AccessChange::Quota(entity.clone(), *quota, Some(*rate)));
             }
@@ -181,6 +201,12 @@ impl ClusterMetadata {
         if self.storage.restored_from().is_some() && !is_resuming {
             return Err(refused(
                 "This cluster has been restored before. Use a new cluster.",
+            ));
+        }
+        let has_tenants = self.tenants.iter().len() + self.tenants.views().iter().len() > 0;
+        if has_tenants && !is_resuming {
+            return Err(refused(
+                "A restore needs a cluster without tenants and views. Delete them, or use a new cluster.",
             ));
         }
         if self.schemas.subject_count() > 0 && self.storage.restored_from().is_none() {
@@ -373,7 +399,7 @@ impl ClusterMetadata {
     ) -> Result<Vec<Record>, ControllerError> {
         self.check_storage_enabled().map_err(refused)?;
         self.check_not_restoring()?;
-        check_name(copy.name)?;
+        check_new_name(copy.name)?;
         if is_internal(copy.name) {
             let why = format!("{} is the name of an internal topic.", copy.name);
             return Err(ControllerError::new(ErrorKind::InvalidTopic, why));
@@ -391,6 +417,7 @@ impl ClusterMetadata {
             RequestAllocations::avoiding(avoided),
         );
         self.check_name_is_free(copy.name, &taken)?;
+        self.reserve_for_tenant(copy.name, count, &mut taken)?;
         if count > PARTITIONS_PER_REQUEST_MAX {
             return Err(request_too_large());
         }

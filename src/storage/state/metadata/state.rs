@@ -28,6 +28,7 @@ use crate::links::LinkRegistry;
 use crate::schemas::SchemaStore;
 use crate::state_codec::{Reader, StateError, Writer};
 use crate::tables::{self, TableRegistry};
+use crate::tenants::TenantRegistry;
 use crate::topic_config::Values;
 use crate::{CommittedEntry, MachineError, Payload, StateMachine};
 
@@ -104,6 +105,7 @@ pub struct ClusterMetadata {
     pub(super) clients: ClientRegistry,
     pub(super) links: LinkRegistry,
     pub(super) tables: TableRegistry,
+    pub(super) tenants: TenantRegistry,
     pub(super) queues: QueueRegistry,
     pub(super) schemas: Arc<SchemaStore>,
     pub(super) storage: StorageState,
@@ -168,7 +170,7 @@ impl ClusterMetadata {
 
     /// Iterates over the topics in name order, starting at `name`. Used to resume a paginated
     /// response.
-    pub fn topics_from(&self, name: &str) -> impl Iterator<Item = &Topic> {
+    pub fn topics_from<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Topic> + use<'a> {
         self.names
             .range::<str, _>((std::ops::Bound::Included(name), std::ops::Bound::Unbounded))
             .map(|(_, id)| &self.topics[id])
@@ -419,6 +421,7 @@ impl ClusterMetadata {
                 true
             }
             Record::Link(change) => self.apply_link(change),
+            Record::Tenant(change) => self.apply_tenant(change),
             Record::Table(change) => self.apply_table(&change, at),
             Record::Directory(change) => self.apply_directory(&change),
             Record::Balancer(change) => self.apply_balancer(change),
@@ -447,6 +450,7 @@ impl ClusterMetadata {
         let folded = collision_key(&topic.name);
         if self.topics.contains_key(&topic.id)
             || self.names.contains_key(&topic.name)
+            || self.tenants.views().get(&topic.name).is_some()
             || self.collision_keys.contains_key(&folded)
         {
             return false;
@@ -456,6 +460,8 @@ impl ClusterMetadata {
         }
 
         self.partitions += topic.partitions.len();
+        self.tenants
+            .count_partitions(&topic.name, topic.partitions.len(), 0);
         topic.partitions.iter().for_each(|it| self.counts.add(it));
         self.names.insert(topic.name.clone(), topic.id);
         self.collision_keys.insert(folded, topic.id);
@@ -470,7 +476,8 @@ impl ClusterMetadata {
             return false;
         };
         self.queues.remove_topic(id);
-        self.links.remove_topic(id, &topic.name);
+        self.links
+            .remove_topic(id, ottla_base::namespace::local(&topic.name));
         self.orphan_table(id, &topic.name, &topic.configs);
         self.balancer.manual.remove(&id);
         self.index_partitions(id, 0..topic.partitions.len());
@@ -482,6 +489,8 @@ impl ClusterMetadata {
         self.missing
             .update(|_, missing| drop(scope.take_from(missing)));
         self.partitions -= topic.partitions.len();
+        self.tenants
+            .count_partitions(&topic.name, 0, topic.partitions.len());
         topic
             .partitions
             .iter()
@@ -505,6 +514,8 @@ impl ClusterMetadata {
             return false;
         }
         self.partitions += added.len();
+        self.tenants
+            .count_partitions(&self.topics[&id].name, added.len(), 0);
         added.iter().for_each(|it| self.counts.add(it));
         let partitions = &mut self
             .topics
@@ -645,6 +656,9 @@ impl ClusterMetadata {
         for _ in 0..from.count(record::TOPIC_BYTES_MIN, "topics")? {
             let topic = record::read_topic(from)?;
             state.partitions += topic.partitions.len();
+            state
+                .tenants
+                .count_partitions(&topic.name, topic.partitions.len(), 0);
             topic.partitions.iter().for_each(|it| state.counts.add(it));
             let folded = state
                 .collision_keys
@@ -749,6 +763,7 @@ impl ClusterMetadata {
         }
         if self.level >= ClusterVersion::TABLES {
             self.tables = TableRegistry::read(from)?;
+            self.tenants.read(from)?;
         }
         self.queues.set_defaults(&self.default_broker_configs);
         Ok(())
@@ -792,6 +807,7 @@ impl StateMachine for ClusterMetadata {
             + self.queues.snapshot_bytes()
             + self.clients.tokens.iter().len() * TOKEN_BYTES
             + self.storage.snapshot_bytes()
+            + self.tenants.snapshot_bytes()
             + self.staged_schemas.size_bytes()
             + self.schemas.size_bytes();
         let bytes = u64::try_from(bytes).expect("a size fits");
@@ -898,7 +914,10 @@ impl StateMachine for ClusterMetadata {
         if self.keeps_missing_replicas() {
             self.missing.write(&mut tail);
         }
-        self.tables.write(&mut tail);
+        let tenants = self.tenants.begin_write();
+        if tenants.is_some() || self.tables != TableRegistry::default() {
+            self.tables.write(&mut tail);
+        }
         Box::new(move || {
             if version >= SCHEMAS_SNAPSHOT_VERSION {
                 schemas.write(&mut out);
@@ -908,6 +927,9 @@ impl StateMachine for ClusterMetadata {
                 staged.write(&mut out);
             }
             out.raw(&tail.finish());
+            if let Some(write) = tenants {
+                write(&mut out);
+            }
             out.finish()
         })
     }

@@ -7,6 +7,7 @@ use super::error::{ControllerError, ErrorKind};
 use super::names::is_internal;
 use super::state::ClusterMetadata;
 use crate::tables::{Table, TableChange, TableConfig, TableRegistry, is_table_config};
+use crate::tenants::Limit;
 use crate::topic_config::Values;
 
 impl ClusterMetadata {
@@ -31,6 +32,10 @@ impl ClusterMetadata {
         (self.level.require(ClusterVersion::TABLES, config)).map_err(invalid)?;
         if TableConfig::of(present).is_enabled || !TableConfig::of(values).is_enabled {
             return Ok(());
+        }
+        if self.tables.get(name).is_none() {
+            let count = |it: &str| self.tables.names_in(it).count() + 1;
+            self.check_derived_limit(name, (Limit::Partitions, 1, "tables"), count)?;
         }
         let without_feature = self.brokers().find(|it| !self.tables.has_feature(it.0));
         let why = if is_internal(name) {

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_base::ids::{BrokerId, Incarnation, PartitionIndex, ReplicaId, TopicId};
+use ottla_base::namespace::namespace_of;
 
 use super::copysets::{Copysets, Fitness};
 use super::error::{ControllerError, ErrorKind};
 use super::limits::{Growth, request_too_large};
-use super::names::{check_name, collision_key};
+use super::names::{check_new_name, collision_key};
 use super::record::{Record, Resource, Topic};
 use super::state::{ClusterMetadata, PARTITIONS_PER_REQUEST_MAX};
+use crate::tenants::Limit;
 use crate::topic_config;
 use crate::topic_config::Values;
 
@@ -78,6 +80,8 @@ pub(super) struct RequestAllocations {
     copysets: Option<Copysets>,
     /// The live brokers that are full, degraded or stopping.
     avoided: BTreeSet<BrokerId>,
+    /// The partitions that the request adds to each namespace.
+    by_tenant: BTreeMap<String, usize>,
 }
 
 impl RequestAllocations {
@@ -90,6 +94,29 @@ impl RequestAllocations {
 }
 
 impl ClusterMetadata {
+    /// Counts new partitions of `topic` against the limit of its tenant.
+    pub(super) fn reserve_for_tenant(
+        &self,
+        topic: &str,
+        added: usize,
+        taken: &mut RequestAllocations,
+    ) -> Result<(), ControllerError> {
+        if let Some(tenant) = self.owner_of(topic)? {
+            let reserved = taken.by_tenant.entry(tenant.namespace.clone()).or_default();
+            let total = self.tenants.partition_count(namespace_of(topic)) + *reserved + added;
+            let checked = tenant.check(Limit::Partitions, total as u64);
+            checked.map_err(|why| ControllerError::new(ErrorKind::Limit, why))?;
+            *reserved += added;
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_not_a_view(&self, name: &str) -> Result<(), ControllerError> {
+        self.why_not_a_topic(name).map_or(Ok(()), |why| {
+            Err(ControllerError::new(ErrorKind::Limit, why))
+        })
+    }
+
     /// Decides each topic of a `CreateTopics` request separately and returns the results in request
     /// order. Each decision takes the earlier topics of the request into account. If a name appears
     /// twice, both occurrences are rejected.
@@ -146,7 +173,7 @@ impl ClusterMetadata {
             TopicId::ZERO,
             "the caller must generate the topic ID"
         );
-        check_name(&new.name)?;
+        check_new_name(&new.name)?;
         self.check_name_is_free(&new.name, taken)?;
         self.check_not_restoring()?;
         let configs = check_new_configs(&new.configs)?;
@@ -160,6 +187,7 @@ impl ClusterMetadata {
         } else {
             self.check_manual(new)?
         };
+        self.reserve_for_tenant(&new.name, brokers.len(), taken)?;
         self.reserve_partitions(&brokers, &mut taken.growth)?;
 
         let count = i32::try_from(brokers.len()).expect("limited above");
@@ -216,6 +244,7 @@ impl ClusterMetadata {
             .collision_keys
             .get(&folded)
             .map(|id| &self.topics[id].name)
+            .or_else(|| Some(&self.tenants.views().get(name)?.name))
             .or_else(|| taken.names.get(&folded));
         match present {
             None => Ok(()),
@@ -537,6 +566,7 @@ impl ClusterMetadata {
         is_alive: &dyn Fn(BrokerId) -> bool,
         taken: &mut RequestAllocations,
     ) -> Result<Record, ControllerError> {
+        self.check_not_a_view(&more.name)?;
         let topic = self
             .topic(&more.name)
             .ok_or_else(ControllerError::unknown_topic)?;
@@ -581,6 +611,7 @@ impl ClusterMetadata {
             }
             None => self.spread(added, replicas, more.start, is_alive, taken)?,
         };
+        self.reserve_for_tenant(&topic.name, brokers.len(), taken)?;
         self.reserve_partitions(&brokers, &mut taken.growth)?;
 
         let partitions = self.assign_incarnations(brokers, taken);

@@ -248,6 +248,13 @@ impl SchemaStore {
     /// that releases with different limits still apply the same changes.
     #[must_use]
     pub fn has_space_for(&self, change: &SchemaChange) -> bool {
+        self.has_space_within(change, REGISTRY_BYTES_MAX)
+    }
+
+    /// Like [`Self::has_space_for`], with a limit of `bytes`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_space_within(&self, change: &SchemaChange, bytes: usize) -> bool {
         let added = match change {
             SchemaChange::Registered {
                 subject, schema, ..
@@ -257,7 +264,7 @@ impl SchemaStore {
             SchemaChange::ModeSet(scope, Some(_)) if self.mode(scope).is_none() => scope.len(),
             _ => return true,
         };
-        self.bytes + ENTRY_BYTES + added <= REGISTRY_BYTES_MAX
+        self.bytes + ENTRY_BYTES + added <= bytes
     }
 
     /// Returns whether the update would take effect in this state.

@@ -109,6 +109,12 @@ pub struct TableRegistry {
 }
 
 impl TableRegistry {
+    /// Iterates over the names of the tables that start with `namespace`.
+    pub fn names_in<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a String> {
+        let from = self.tables.range(namespace.to_owned()..).map(|it| it.0);
+        from.take_while(move |it| it.starts_with(namespace))
+    }
+
     /// Returns the table with this name.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Table> {
@@ -145,9 +151,6 @@ impl TableRegistry {
 
     /// Writes nothing if the registry is empty. It must be the last part of a snapshot.
     pub(crate) fn write(&self, out: &mut Writer) {
-        if *self == Self::default() {
-            return;
-        }
         out.count(self.brokers.len());
         self.brokers.iter().for_each(|it| out.i32(it.0));
         out.count(self.tables.len());

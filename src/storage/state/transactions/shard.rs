@@ -281,6 +281,14 @@ impl TransactionShard {
         self.entries.get(id).map(|entry| &entry.transaction)
     }
 
+    /// Counts the transactional IDs in a namespace other than the default one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn count_in(&self, namespace: &str) -> usize {
+        let from = self.entries.range(Text::from(namespace)..);
+        from.take_while(|it| it.0.starts_with(namespace)).count()
+    }
+
     /// Iterates over all transactional IDs and their states, ordered by ID.
     pub fn all(&self) -> impl ExactSizeIterator<Item = (&Text, &Transaction)> {
         self.entries

@@ -4,11 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 
+use ottla_admin_client::tenants::parse_limit;
 use ottla_admin_client::{quotas, rules};
 use ottla_cli_common::{config_value, value};
 use ottla_client::read_secret;
 use ottla_config::lenient;
+use ottla_protocol::messages::tenant::TenantFigure;
 use ottla_state::access::{Acl, CLUSTER_NAME, Permission, ResourceType};
+use ottla_state::tenants::Limit;
 use ottla_state::topic_config::Values;
 use serde::Deserialize;
 use serde_json::Value;
@@ -25,6 +28,37 @@ pub(super) struct Definitions {
     pub(super) users: Option<BTreeMap<String, String>>,
     pub(super) acls: Option<BTreeSet<Acl>>,
     pub(super) quotas: Option<BTreeMap<Entity, BTreeMap<String, f64>>>,
+    pub(super) tenants: Option<BTreeMap<String, WantedTenant>>,
+    pub(super) views: Option<Vec<WantedView>>,
+}
+
+pub(super) struct WantedTenant {
+    /// The admins, with their passwords if they have one.
+    pub(super) admins: BTreeMap<String, Option<String>>,
+    pub(super) limits: Vec<TenantFigure>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct WantedView {
+    pub(super) name: String,
+    pub(super) from: String,
+    pub(super) filter: Option<String>,
+    pub(super) from_tenant: Option<String>,
+    pub(super) to_tenant: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct TenantEntry {
+    admins: BTreeMap<String, AdminEntry>,
+    #[serde(flatten)]
+    limits: BTreeMap<String, Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AdminEntry {
+    password: Option<Value>,
 }
 
 pub(super) struct Topic {
@@ -41,6 +75,8 @@ struct File {
     users: Option<BTreeMap<String, Value>>,
     acls: Option<Vec<AclEntry>>,
     quotas: Option<Vec<BTreeMap<String, Value>>>,
+    tenants: Option<BTreeMap<String, TenantEntry>>,
+    views: Option<Vec<WantedView>>,
 }
 
 #[derive(Deserialize)]
@@ -87,6 +123,8 @@ impl Definitions {
             Kind::Users => self.users.is_some(),
             Kind::Acls => self.acls.is_some(),
             Kind::Quotas => self.quotas.is_some(),
+            Kind::Tenants => self.tenants.is_some(),
+            Kind::Views => self.views.is_some(),
         }
     }
 
@@ -133,6 +171,11 @@ impl Definitions {
             users: (file.users.map(|it| it.into_iter().map(user).collect())).transpose()?,
             acls: file.acls.as_deref().map(acls).transpose()?,
             quotas: file.quotas.as_deref().map(all_quotas).transpose()?,
+            tenants: (file
+                .tenants
+                .map(|it| it.into_iter().map(|it| tenant(it, directory)).collect()))
+            .transpose()?,
+            views: file.views.map(views).transpose()?,
         })
     }
 }
@@ -284,6 +327,57 @@ fn all_quotas(
             return Err(format!(
                 "quotas[{at}] needs a user, client_id or ip that no other has"
             ));
+        }
+    }
+    Ok(all)
+}
+
+fn tenant(
+    (name, entry): (String, TenantEntry),
+    directory: &Path,
+) -> Result<(String, WantedTenant), String> {
+    let admin = |(user, it): (String, AdminEntry)| {
+        let within = |why| format!("tenants.{name}.admins.{user}: {why}");
+        let password = it
+            .password
+            .map(|it| password(&it, directory))
+            .transpose()
+            .map_err(within)?;
+        Ok::<_, String>((value::user(&user).map_err(within)?, password))
+    };
+    let limit = |(key, value): (&String, &Value)| {
+        let known =
+            || Vec::from_iter(Limit::ALL.iter().map(|it| it.name().replace('-', "_"))).join(", ");
+        let limit = Limit::from_name(&key.replace('_', "-"))
+            .ok_or_else(|| format!("expected admins, {}", known()));
+        limit
+            .and_then(|it| parse_limit(it, &text(value)))
+            .map_err(|why| format!("tenants.{name}.{key}: {why}"))
+    };
+    let admins = entry
+        .admins
+        .into_iter()
+        .map(admin)
+        .collect::<Result<_, _>>()?;
+    let limits = entry.limits.iter().map(limit).collect::<Result<_, _>>()?;
+    Ok((name, WantedTenant { admins, limits }))
+}
+
+fn views(all: Vec<WantedView>) -> Result<Vec<WantedView>, String> {
+    let mut seen = BTreeSet::new();
+    for (at, view) in all.iter().enumerate() {
+        let within = |why| format!("views[{at}]: {why}");
+        [&view.name, &view.from]
+            .into_iter()
+            .try_for_each(|it| value::topic(it).map(drop))
+            .map_err(within)?;
+        view.filter
+            .as_deref()
+            .map(crate::view::filter)
+            .transpose()
+            .map_err(within)?;
+        if !seen.insert((&view.name, &view.to_tenant)) {
+            return Err(within("it is listed twice".to_owned()));
         }
     }
     Ok(all)

@@ -1,6 +1,7 @@
 //! The steps of `ottla apply`: how they are shown, validated and carried out.
 
 use clap::ValueEnum;
+use ottla_admin_client::tenants;
 use ottla_admin_client::topics::delete_topics_by_id;
 use ottla_admin_client::{acls, quotas, rules, users};
 use ottla_base::ids::TopicId;
@@ -13,9 +14,11 @@ use ottla_protocol::messages::alter_client_quotas::AlterClientQuotasEntry;
 use ottla_protocol::messages::create_partitions::CreatePartitionsTopic;
 use ottla_protocol::messages::create_topics::CreatableTopic;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::tenant::action;
 use ottla_protocol::messages::{
     CreatePartitionsRequest, DeleteAclsRequest, IncrementalAlterConfigsRequest,
 };
+use ottla_protocol::messages::{OttlaTenantRequest, OttlaViewRequest};
 use ottla_protocol::value::Text;
 use ottla_state::access::{Acl, Permission};
 use serde_json::{Value, json};
@@ -30,6 +33,10 @@ pub(super) enum Kind {
     Users,
     Acls,
     Quotas,
+    /// Tenants that the file does not have, with everything in them
+    Tenants,
+    /// Views of your tenant's topics that the file does not have
+    Views,
 }
 
 impl Kind {
@@ -40,6 +47,8 @@ impl Kind {
             Self::Users => "users",
             Self::Acls => "acls",
             Self::Quotas => "quotas",
+            Self::Tenants => "tenants",
+            Self::Views => "views",
         }
     }
 }
@@ -76,6 +85,9 @@ pub(super) enum Action {
     CreateAcl(Acl),
     DeleteAcl(Acl),
     AlterQuotas(AlterClientQuotasEntry),
+    Tenant(OttlaTenantRequest),
+    /// The flag tells whether the brokers can validate it before the other steps.
+    View(OttlaViewRequest, bool),
 }
 
 struct Step {
@@ -112,6 +124,18 @@ impl Plan {
             detail,
             action: None,
         });
+    }
+
+    pub(super) fn creates(&self, object: &str) -> bool {
+        self.steps
+            .iter()
+            .any(|it| it.verb == Verb::Create && it.object == object)
+    }
+
+    pub(super) fn deletes(&self, object: &str) -> bool {
+        self.steps
+            .iter()
+            .any(|it| it.verb == Verb::Delete && it.object == object)
     }
 
     fn count(&self, verb: Verb) -> usize {
@@ -200,6 +224,7 @@ impl Action {
             Self::DeleteAcl(acl) if matches!(acl.permission, Permission::Deny) => 4,
             Self::DeleteAcl(_) => 3,
             Self::DeleteTopic(..) | Self::DeleteUser(_) => 2,
+            Self::View(request, _) if request.action == action::DELETE => 0,
             _ => 1,
         }
     }
@@ -252,6 +277,33 @@ impl Action {
                 return Ok(
                     quotas::alter(client, entry.clone(), validate_only, "setting quotas").await?,
                 );
+            }
+            Self::Tenant(request) => {
+                let (_, warnings) = tenants::call(
+                    client,
+                    &OttlaTenantRequest {
+                        validate_only,
+                        ..request.clone()
+                    },
+                )
+                .await?;
+                warnings
+                    .iter()
+                    .filter(|_| !validate_only)
+                    .for_each(|it| notice!("ottla: warning: {}", shown(it)));
+                Vec::new()
+            }
+            Self::View(_, false) if validate_only => Vec::new(),
+            Self::View(request, _) => {
+                tenants::call_views(
+                    client,
+                    &OttlaViewRequest {
+                        validate_only,
+                        ..request.clone()
+                    },
+                )
+                .await?;
+                Vec::new()
             }
             // The other requests cannot be validated.
             _ if validate_only => Vec::new(),

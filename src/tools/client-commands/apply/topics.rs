@@ -28,9 +28,11 @@ pub(super) async fn plan(
     plan: &mut Plan,
 ) -> Result<(), ClientError> {
     let listed = client.metadata(None, false).await?.topics.into_iter();
-    let present: BTreeMap<String, MetadataResponseTopic> = listed
+    let mut present: BTreeMap<String, MetadataResponseTopic> = listed
         .filter_map(|it| Some((it.name.as_deref()?.to_owned(), it)))
         .collect();
+    let views = ottla_admin_client::tenants::own_views(client).await?;
+    present.retain(|name, _| !views.contains(name));
     let both = Vec::from_iter(
         wanted
             .keys()

@@ -100,7 +100,11 @@ impl Decoder {
     ) -> Result<Option<DecodedParts>, Failure> {
         if filter.is_set() {
             let bare = self.decode_as(false, client, place, record).await?;
-            let is_match = filter.matches(record, bare.key.as_deref(), bare.value.as_deref());
+            let schemas =
+                [Part::Key, Part::Value].map(|it| self.cache.schema_of(place.0, record, it));
+            let json = [bare.key.as_deref(), bare.value.as_deref()];
+            let is_match =
+                filter.matches_with_schemas(record, json, schemas.each_ref().map(Option::as_deref));
             if !is_match || !self.is_exact {
                 return Ok(is_match.then_some(bare));
             }

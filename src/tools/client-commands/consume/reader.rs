@@ -143,6 +143,11 @@ impl<'a> Reader<'a> {
             self.out.submit_buffer();
             ignore_closed(self.out.written(0).await.map_err(Failure::stdout))?;
         }
+        if outcome.is_ok() {
+            for warning in self.filter.type_mismatches() {
+                notice!("ottla: {warning}");
+            }
+        }
         if outcome.is_ok() && self.has_skipped {
             for field in self.filter.unseen_fields() {
                 notice!("ottla: no record had the field {}", shown(field));

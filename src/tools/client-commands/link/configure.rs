@@ -52,6 +52,9 @@ pub(super) struct Args {
     /// For how long group offsets wait for a mirror that is behind, or 0 for no limit. A new link waits 60.
     #[arg(long, value_name = "SECONDS", value_parser = value::number(0_u32, 86_400))]
     offset_wait: Option<u32>,
+    /// Mirror into this tenant instead of the default one. It cannot be changed later
+    #[arg(long, value_name = "TENANT", value_parser = value::name)]
+    tenant: Option<String>,
     /// Check the source and list the new mirrors, but change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -85,6 +88,7 @@ pub(super) async fn run(args: &Args, is_new: bool) -> Result<(), Failure> {
         sync_quotas: args.sync_quotas,
         expire_offsets: args.expire_offsets,
         offset_wait_seconds: args.offset_wait,
+        tenant: args.tenant.clone(),
     };
     let mut client = Consent::given(*dry_run).connect(&target.connect).await?;
     // An older broker would ignore the settings that it does not know.

@@ -102,6 +102,7 @@ fn print(link: &LinkStatus) -> Result<(), Failure> {
             ),
         ),
         ("Source", format!("cluster {}", link.source_cluster)),
+        ("Tenant", link.settings.tenant.clone().unwrap_or_default()),
         ("Topics", list(&link.settings.topics)),
         ("Excluded", list(&link.settings.exclude)),
         ("Groups", list(&link.settings.groups)),

@@ -10,6 +10,7 @@ use ottla_admin_client::links::view::{View, Whom};
 use ottla_admin_client::links::{
     self, LinkStatus, MirrorState, MirrorStatus, Patterns, counted_offsets,
 };
+use ottla_admin_client::tenants;
 use ottla_cli_common::connect::{Failure, Format};
 use ottla_cli_common::output::{print_json, print_table};
 use ottla_cli_common::value::shown;
@@ -65,6 +66,13 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     );
     let mut mirror = target.connect.client().await?;
     let link = target.status(&mut mirror).await?;
+    if let Some(tenant) = &link.settings.tenant
+        && tenants::own(&mut mirror).await? != *tenant
+    {
+        return Err(Failure::Rejected(format!(
+            "only the users of tenant {tenant} can read its mirrors: run this command as its admin"
+        )));
+    }
     let mut source = target
         .source(&link.source_cluster, &args.source_profile)
         .await?;

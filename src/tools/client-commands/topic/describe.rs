@@ -68,6 +68,13 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut values = Vec::new();
     for (at, name) in args.topics.iter().enumerate() {
         let described = describe(&mut client, name).await?;
+        if args.format == Format::Table
+            && ottla_admin_client::tenants::why_not_a_topic(&mut client, name)
+                .await
+                .is_some()
+        {
+            notice!("ottla: {name} is a view, so the offsets and counts are those of its source");
+        }
         match args.format {
             Format::Json => values.push(described.usage.add_to(described.json())),
             Format::Table => {

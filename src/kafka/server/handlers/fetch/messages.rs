@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_base::ids::BrokerId;
+use ottla_base::namespace::local;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::fetch::{FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint};
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
@@ -55,7 +56,7 @@ pub(super) fn to_session_request(call: &Call, request: FetchRequest) -> SessionR
 
     // Do not use a session if a topic name is too long to be valid, because the session would keep
     // that name in memory.
-    let is_long = |(key, _): &(PartitionKey, _)| matches!(&key.topic, TopicKey::Name(name) if name.len() > NAME_BYTES_MAX);
+    let is_long = |(key, _): &(PartitionKey, _)| matches!(&key.topic, TopicKey::Name(name) if name.len() > NAME_BYTES_MAX && local(name).len() > NAME_BYTES_MAX);
     let session_epoch = if wanted.iter().any(is_long) {
         CLOSE_EPOCH
     } else {

@@ -8,10 +8,12 @@ use ottla_protocol::messages::fetch::{LeaderIdAndEpoch, PartitionData};
 use ottla_protocol::value::Records;
 use ottla_replica::Replica;
 use ottla_state::access::Operation;
+use ottla_state::tenants::View;
 
 use crate::call::Call;
 use crate::error;
 use crate::handlers::fetch_session::{FetchPosition, PartitionKey, TopicKey};
+use crate::views::ViewState;
 
 /// Whether a requested partition can be read on this broker.
 pub(super) enum PartitionLocation {
@@ -36,6 +38,8 @@ pub(super) struct PartitionRead {
     pub(super) key: PartitionKey,
     pub(super) want: FetchPosition,
     pub(super) place: PartitionLocation,
+    /// The view through which the partition is read, if that filters its records.
+    pub(super) view: Option<Arc<ViewState>>,
     pub(super) bytes: usize,
     /// The unused part of the partition's limit, if the read stopped before the end of the log.
     pub(super) unfilled_bytes: usize,
@@ -53,7 +57,19 @@ impl PartitionRead {
         want: FetchPosition,
         topic: Result<TopicId, ErrorCode>,
     ) -> Self {
-        let (place, error_code) = locate(call, &key, topic);
+        let (mut topic, mut view) = (topic, None);
+        let (mut place, mut error_code) = locate(call, &key, topic);
+        if let (PartitionLocation::Unknown, Ok(id)) = (&place, topic)
+            && let Some(found) = call
+                .context
+                .controller
+                .read(|it| it.tenants().views().by_id(id).cloned())
+        {
+            let opened = open_view(call, &found);
+            topic = opened.as_ref().map(|_| found.source).map_err(|code| *code);
+            view = opened.ok();
+            (place, error_code) = locate(call, &key, topic);
+        }
         let mut data = empty(key.partition, error_code);
         match (&place, topic) {
             (PartitionLocation::Unknown, _) => data.aborted_transactions = Some(Vec::new()),
@@ -69,6 +85,7 @@ impl PartitionRead {
             key,
             want,
             place,
+            view,
             bytes: 0,
             unfilled_bytes: 0,
             next_offset: Offset(0),
@@ -166,7 +183,12 @@ pub(super) fn authorize_topic(
     as_replica: Option<Result<(), ErrorCode>>,
 ) -> Result<TopicId, ErrorCode> {
     match (as_replica, topic) {
-        (Some(allowed), _) => allowed.map_err(|_| ErrorCode::TOPIC_AUTHORIZATION_FAILED)?,
+        (Some(allowed), _) => {
+            allowed.map_err(|_| ErrorCode::TOPIC_AUTHORIZATION_FAILED)?;
+            if let (TopicKey::Id(id), true) = (topic, call.has_tenants) {
+                call.readable_name(*id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+            }
+        }
         (None, TopicKey::Name(name)) => call.check_topic(Operation::Read, name)?,
         (None, TopicKey::Id(id)) => call.check_topic_id(Operation::Read, *id)?,
     }
@@ -174,7 +196,7 @@ pub(super) fn authorize_topic(
         TopicKey::Name(name) => call
             .context
             .controller
-            .topic_id(name)
+            .readable_id(name)
             .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         TopicKey::Id(id) => Ok(*id),
     }
@@ -213,4 +235,22 @@ fn locate(
         PartitionLocation::Unserved,
         error::missing_partition(&call.context, id),
     )
+}
+
+fn open_view(call: &Call, view: &Arc<View>) -> Result<Arc<ViewState>, ErrorCode> {
+    check_view(call, view)?;
+    let state = call.context.tenants.views.get(view);
+    state.map_err(|_| ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+}
+
+/// Checks that a view may still serve its source's records.
+pub(super) fn check_view(call: &Call, view: &View) -> Result<(), ErrorCode> {
+    call.context.controller.read(|it| {
+        it.tenants()
+            .views()
+            .by_id(view.id)
+            .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+        let why = call.context.why_disabled(it, view);
+        why.map_or(Ok(()), |_| Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED))
+    })
 }

@@ -10,7 +10,9 @@ use ottla_replica::{ReadFailure, ReadLimit, Replica};
 use tokio::time::Instant;
 
 use super::Fetch;
+use super::partition::check_view;
 use super::partition::{PartitionLocation, failed};
+use super::scan;
 use crate::call::Call;
 use crate::error;
 use crate::handlers::fetch_session::FetchPosition;
@@ -43,16 +45,20 @@ impl Fetch {
         // Always return the first batch in full, even if it exceeds the limit. Otherwise the client
         // could never get past that batch.
         let bytes = left.min(usize::try_from(part.want.max_bytes).unwrap_or(0));
-        let limit = ReadLimit {
+        let mut limit = ReadLimit {
             bytes,
             whole_first: self.bytes == 0 && !self.is_throttled,
             is_copied,
         };
+        let filtered = part.view.as_ref().filter(|it| it.filter.is_some());
+        if filtered.is_some() {
+            (limit.bytes, limit.is_copied) = (scan::bytes_max(left, self.bytes), false);
+        }
 
         let subscriber = self.list.as_ref().map(|list| (list, part.token));
         let mut marks = replica.watermarks_at(self.now, subscriber);
         part.is_followed = marks.term.is_none() && self.rack.as_ref().is_some_and(|it| it.is_local);
-        let position = match &mut self.rack {
+        let mut position = match &mut self.rack {
             Some(rack) if part.is_followed => {
                 let (context, committed) = (&self.call.context, self.read_committed);
                 rack.validate_at_follower(context, replica, &mut marks, &part.want, committed)
@@ -60,6 +66,10 @@ impl Fetch {
             }
             _ => validate_position(replica, marks, &part.want),
         };
+        if let Some(state) = &part.view {
+            // The view may have been revoked while this fetch waited.
+            position = check_view(&self.call, &state.view).and(position);
+        }
         let redirect = match (&self.rack, &position) {
             (Some(rack), Ok(None)) => rack.redirect(&self.call, replica, &marks, &part.want),
             _ => None,
@@ -92,16 +102,29 @@ impl Fetch {
                     Box::pin(replica.read(marks, offset, limit, patience)).await
                 };
                 // The read may have waited for the disk.
+                let mut read = read.map_err(|failure| {
+                    let code = read_error_code(&self.call, replica, &failure);
+                    // The leader may be able to read what a follower cannot.
+                    match part.is_followed && !matches!(failure, ReadFailure::Store(_)) {
+                        true => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+                        false => code,
+                    }
+                });
+                if let (Some(view), Ok(fetched)) = (filtered, &read)
+                    && fetched.bytes > 0
+                {
+                    let wanted = scan::Wanted {
+                        from: offset,
+                        scanned_max: limit.bytes,
+                        kept_max: bytes,
+                        has_markers: self.read_committed,
+                    };
+                    read = Box::pin(scan::filter(&self.call.context, view, fetched, wanted)).await;
+                    // Waiting for more would repeat the scan.
+                    self.min_bytes = 0;
+                }
                 self.now = Instant::now();
                 read.map(|fetched| (fetched, EpochEndOffset::default()))
-                    .map_err(|failure| {
-                        let code = read_error_code(&self.call, replica, &failure);
-                        // The leader may be able to read what a follower cannot.
-                        match part.is_followed && !matches!(failure, ReadFailure::Store(_)) {
-                            true => ErrorCode::NOT_LEADER_OR_FOLLOWER,
-                            false => code,
-                        }
-                    })
             }
             Ok(Some(diverging)) => Ok((FetchedBatches::default(), diverging)),
             Err(code) => Err(code),

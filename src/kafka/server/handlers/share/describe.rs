@@ -53,7 +53,7 @@ async fn describe(call: &Call, group: &Text) -> Result<DescribedGroup, QueueErro
         .members
         .iter()
         .flat_map(|it| &it.assignment.topic_partitions);
-    if !assigned.all(|topic| call.sees_topic(&topic.topic_name)) {
+    if !assigned.all(|topic| call.sees_local_topic(&topic.topic_name)) {
         let why = "The group has described topic(s) that the client is not authorized to describe.";
         return Err(QueueError::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, why));
     }

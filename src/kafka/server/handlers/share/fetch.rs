@@ -10,7 +10,6 @@ use bytes::Bytes;
 use ottla_base::ids::PartitionId;
 use ottla_log::pooled;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::frame::decode_request;
 use ottla_protocol::messages::share_fetch::{
     AcquiredRecords, PartitionData, ShareFetchableTopicResponse,
 };
@@ -53,7 +52,7 @@ pub fn handle(
     body: Bytes,
     closed: watch::Receiver<bool>,
 ) -> Result<ReplySlot, ConnectionError> {
-    let request = decode_request::<ShareFetchRequest>(body, call.version())?;
+    let request = call.decode::<ShareFetchRequest>(body)?;
     Ok(match ShareFetch::begin(call, request) {
         Ok((fetch, pending)) => ReplySlot::later(fetch.run(pending, closed)),
         Err(error) => {
@@ -201,7 +200,9 @@ impl ShareFetch {
 
         let context = Arc::clone(&self.call.context);
         // Read the enforcement flag again, because this request may have been queued behind others.
-        self.call.is_enforced = context.controller.read(|it| it.access().is_enforced);
+        self.call.is_enforced = context
+            .controller
+            .read(|it| it.access_in(self.call.namespace()).is_enforced);
         let records_max = self.limits.records;
         // A client that is over its quota gets no records, no matter how many connections it opens.
         if self.has_capacity() && !self.call.charge(Quota::FetchedBytes, 0) {

@@ -47,8 +47,12 @@ async fn heartbeat(
     check_member_id(&request.member_id)?;
     let names: BTreeSet<&Text> = request.subscribed_topic_names.iter().flatten().collect();
     for name in &names {
-        call.check_topic(Operation::Describe, name)
+        let name = call.qualify(name);
+        call.check_topic(Operation::Describe, &name)
             .map_err(denied)?;
+        if let Some(why) = call.context.controller.read(|it| it.why_not_a_topic(&name)) {
+            return Err(QueueError::new(ErrorCode::INVALID_REQUEST, why));
+        }
     }
     if names
         .iter()
@@ -67,7 +71,9 @@ async fn heartbeat(
         controller.topic_name(*id).is_some_and(may)
     };
     // Check the limits first, so that a rejected member does not join the group.
-    let named = names.iter().filter_map(|name| controller.topic_id(name));
+    let named = names
+        .iter()
+        .filter_map(|name| controller.topic_id(&call.qualify(name)));
     check_limits(call, &request.group_id, &named.filter(may_read).collect())?;
 
     let heartbeat = ShareHeartbeat {

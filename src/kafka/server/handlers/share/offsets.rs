@@ -220,7 +220,12 @@ async fn alter_topics(
         for partition in topic.partitions {
             let id = allowed.clone().and_then(|()| {
                 let id = controller.partition(&topic.topic_name, partition.partition_index);
-                let id = id.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+                let id = id.ok_or_else(|| {
+                    match controller.read(|it| it.why_not_a_topic(&topic.topic_name)) {
+                        Some(why) => QueueError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, why),
+                        None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.into(),
+                    }
+                })?;
                 // A negative offset, like any below the log start offset, means the earliest record.
                 starts.insert(id, Offset(partition.start_offset.max(0)));
                 Ok(id)

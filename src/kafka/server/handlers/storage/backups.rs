@@ -46,9 +46,9 @@ pub(super) async fn describe_topics(call: &Call, request: &OttlaStorageRequest) 
                 deleted_ms: -1,
             }
         };
-        let all = metadata
-            .topics()
-            .filter(|it| it.name == OFFSETS_TOPIC || !is_internal(&it.name));
+        let all = metadata.topics().filter(|it| {
+            is_shown(call, &it.name) && (it.name == OFFSETS_TOPIC || !is_internal(&it.name))
+        });
         match name {
             "" => Some(all.map(describe).collect()),
             _ => metadata.topic(name).map(|it| vec![describe(it)]),
@@ -79,16 +79,19 @@ pub(super) async fn describe_backups(call: &Call) -> Outcome {
     let now = environment.clock.now().0;
     let describe = |metadata: &ClusterMetadata| {
         let history = metadata.storage().history();
-        let topics = history.deleted_topics().map(|(_, it)| {
-            let config = controller.topic_config(metadata, &it.configs);
-            BackupTopic {
-                name: it.name.as_str().into(),
-                partitions: it.partitions.cast_signed(),
-                is_covered: has_archive(&config),
-                keep_deleted_ms: millis(environment.keep_deleted(metadata, Some(&config))),
-                deleted_ms: it.deleted_at.unwrap_or(now),
-            }
-        });
+        let topics = history
+            .deleted_topics()
+            .filter(|it| is_shown(call, &it.1.name))
+            .map(|(_, it)| {
+                let config = controller.topic_config(metadata, &it.configs);
+                BackupTopic {
+                    name: it.name.as_str().into(),
+                    partitions: it.partitions.cast_signed(),
+                    is_covered: has_archive(&config),
+                    keep_deleted_ms: millis(environment.keep_deleted(metadata, Some(&config))),
+                    deleted_ms: it.deleted_at.unwrap_or(now),
+                }
+            });
         OttlaStorageResponse {
             topics: topics.collect(),
             keep_deleted_ms: history.keep_deleted_ms.map_or(-1, signed),
@@ -150,11 +153,11 @@ pub(super) fn poll(call: &Call, request: &OttlaStorageRequest) -> Outcome {
     match (operation, scope, topic) {
         // A topic is backed up before it is deleted.
         (requests::Operation::BackUp, Scope::Records, Some(topic))
-            if !call.may_cluster(Operation::Alter) =>
+            if !call.is_operator(Operation::Alter) =>
         {
             call.check_topic(Operation::Delete, topic).map_err(denied)?;
         }
-        _ => call.check_cluster(Operation::Alter).map_err(denied)?,
+        _ => call.check_operator(Operation::Alter).map_err(denied)?,
     }
     let archive = &call.context.archive;
     archive.environment().bucket().map_err(|_| no_store())?;
@@ -195,4 +198,9 @@ pub(super) fn poll(call: &Call, request: &OttlaStorageRequest) -> Outcome {
         unfinished_partitions: signed(polled.unfinished),
         ..Default::default()
     })
+}
+
+/// A backup covers all tenants, so the operator sees their topics.
+fn is_shown(call: &Call, topic: &str) -> bool {
+    call.namespace().is_empty() || call.owns(topic)
 }

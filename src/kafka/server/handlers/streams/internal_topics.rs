@@ -30,7 +30,7 @@ pub(super) async fn create(
     let (mut partitions, mut wanted, mut denied) = (0, Vec::new(), Vec::new());
     for topic in missing {
         if call
-            .check_topic_or_cluster(Operation::Create, &topic.name)
+            .check_topic_or_cluster(Operation::Create, &call.qualify(&topic.name))
             .is_err()
         {
             denied.push(topic.name.to_string());
@@ -38,7 +38,7 @@ pub(super) async fn create(
         }
         partitions += topic.partitions.unsigned_abs() as usize;
         if partitions <= PARTITIONS_PER_REQUEST_MAX || wanted.is_empty() {
-            wanted.push(creatable(topic));
+            wanted.push(creatable(call, topic));
         }
     }
 
@@ -65,11 +65,17 @@ pub(super) async fn create(
 /// Returns the number of partitions created, and the failures. The quota delays the topics instead
 /// of muting the connection, which would end the member's session.
 async fn create_within_quota(call: &Call, topics: &[CreatableTopic]) -> (u32, Vec<String>) {
-    let (quotas, bucket) = (&call.context.security.quotas, call.bucket(Quota::Mutations));
+    let (quotas, buckets) = (
+        &call.context.security.quotas,
+        call.buckets(Quota::Mutations),
+    );
     if topics.is_empty() {
         return (0, Vec::new());
     }
-    if bucket.is_some_and(|it| !quotas.debt(it, Instant::now()).is_zero()) {
+    if buckets
+        .clone()
+        .any(|it| !quotas.debt(it, Instant::now()).is_zero())
+    {
         return (
             0,
             vec![format!("the client's {} quota delays it", Quota::Mutations)],
@@ -92,19 +98,19 @@ async fn create_within_quota(call: &Call, topics: &[CreatableTopic]) -> (u32, Ve
             Err((_, why)) => failures.push(format!("{} ({why})", topic.name)),
         }
     }
-    if let Some(bucket) = bucket {
+    for bucket in buckets {
         quotas.take(bucket, created.into(), Instant::now());
     }
     (created, failures)
 }
 
-fn creatable(topic: &TopicInfo) -> CreatableTopic {
+fn creatable(call: &Call, topic: &TopicInfo) -> CreatableTopic {
     let config = |it: &KeyValue| CreatableTopicConfig {
         name: it.key.clone(),
         value: Some(it.value.clone()),
     };
     CreatableTopic {
-        name: topic.name.clone(),
+        name: (&*call.qualify(&topic.name)).into(),
         num_partitions: topic.partitions,
         replication_factor: Some(topic.replication_factor)
             .filter(|it| *it != 0)

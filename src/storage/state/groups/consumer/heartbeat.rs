@@ -72,7 +72,7 @@ impl Heartbeat {
         {
             return invalid("MemberId can't be empty.");
         }
-        if group.trim().is_empty() {
+        if ottla_base::namespace::local(group).trim().is_empty() {
             return invalid("GroupId can't be empty.");
         }
         if is_blank(&self.instance_id) {

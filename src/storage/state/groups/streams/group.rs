@@ -298,7 +298,10 @@ impl Group {
                 subtopology,
                 partition,
             };
-            let task = self.topology.reader_of(topic).map(task);
+            let task = self
+                .topology
+                .reader_of(&crate::groups::scoped::local_name(topic))
+                .map(task);
             let since = task.and_then(|task| member.active_since(task));
             since.is_some_and(|since| since <= epoch)
         };

@@ -137,7 +137,13 @@ fn check_request(request: &StreamsGroupHeartbeatRequest) -> Result<(), String> {
         ),
     ];
     for (field, id) in ids {
-        match id {
+        match id.map(|it| {
+            if field == "GroupId" {
+                ottla_base::namespace::local(it)
+            } else {
+                it
+            }
+        }) {
             Some(id) if id.trim().is_empty() => return Err(format!("{field} can't be empty.")),
             Some(id) if id.len() > ID_BYTES_MAX => {
                 return Err(format!("{field} can be at most {ID_BYTES_MAX} bytes long."));

@@ -147,7 +147,8 @@ impl SchemaStore {
     }
 
     /// Adds an item, unless it is already present or its schema is missing.
-    pub(crate) fn add_item(&mut self, item: SchemaItem) {
+    #[doc(hidden)]
+    pub fn add_item(&mut self, item: SchemaItem) {
         self.changes += 1;
         match item {
             SchemaItem::Context(context, last_id) => {

@@ -1,7 +1,7 @@
 //! Parses a field filter: conditions of the form `path operator value`, joined by `and` and `or`.
 
 use super::condition::{Condition, Operand, Operator, Source};
-use crate::json_tokens::quoted_len;
+use crate::json::tokens::quoted_len;
 
 const TEXT_BYTES_MAX: usize = 1000;
 /// Each condition reads the record once more, so their number is limited.

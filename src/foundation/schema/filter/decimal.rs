@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use crate::json_tokens::is_json;
+use crate::json::tokens::is_json;
 
 /// The number `sign * 0.digits * 10^exponent`, whose digits have no leading or trailing zeros.
 #[derive(Debug)]

@@ -1,0 +1,25 @@
+//! Lets an operator's command see the topics, groups and transactions of all tenants.
+
+use std::cell::Cell;
+
+use ottla_protocol::extension::ALL_TENANTS_SUFFIX;
+
+thread_local! {
+    // A command runs on one thread, and must not affect the console or the links of its process.
+    static IS_WANTED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Asks for all tenants on the connections that this thread opens from now on. Brokers grant that
+/// to clients of the default tenant that may describe the cluster.
+pub fn ask() {
+    IS_WANTED.set(true);
+}
+
+pub(crate) fn software_version() -> String {
+    let suffix = if IS_WANTED.get() {
+        ALL_TENANTS_SUFFIX
+    } else {
+        ""
+    };
+    format!("{}{suffix}", env!("CARGO_PKG_VERSION"))
+}
