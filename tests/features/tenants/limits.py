@@ -19,6 +19,7 @@ from .testbed import Site, Testbed
 from .users import DEFAULT, PATIENCE_SECONDS, Response, User, expect_in, wait
 
 KIB = 1024
+HINT = "limit of partitions, groups or transactional ids; see `ottla tenant describe`"
 
 
 def leader(user: User, topic: str) -> Wire:
@@ -162,16 +163,23 @@ class Limits:
         self.recovers(admin, f"{command} {name}", "x\n")
 
     def responses_without_messages(self) -> None:
-        """Metadata, JoinGroup, OffsetCommit and InitProducerId have only an error code, which clients must explain."""
+        """Metadata, JoinGroup, OffsetCommit and InitProducerId have only a code. Clients hint, and the log is exact."""
         admin = self.site.tenant("tiny", "--partitions", "1", "--groups", "0", "--transactional-ids", "0")
         admin.write("a", ["x"])
         self.refused(admin, "groups", "consume a -n 1 --queue new")
-        self.refused(admin, "groups", "consume a --exit-at-end --group new")
-        self.refused(admin, "partitions", "produce new", "x\n")
-        self.refused(admin, "transactional-ids", "produce a --transactional-id new", "x\n")
+        for command in ("consume a --exit-at-end --group new", "produce new", "produce a --transactional-id new"):
+            expect_in(admin.ottla(*command.split(), stdin="x\n", code=1), HINT)
         offsets = {"offsets": [{"topic": "a", "partition": 0, "offset": 1}]}
-        self.refused_over_http(admin.http("gateway", "PUT /v1/groups/new/offsets", offsets), "groups")
-        self.refused_over_http(admin.http("gateway", "POST /v1/topics/new/records?create=true", {}), "partitions")
+        for request in (("PUT /v1/groups/new/offsets", offsets), ("POST /v1/topics/new/records?create=true", {})):
+            response = admin.http("gateway", *request)
+            assert 400 <= response.status < 500, f"status {response.status}: {response.text}"
+            expect_in(response.text, HINT)
+
+        def unlogged() -> list[str]:
+            logs = "".join(it.log() for it in self.site.brokers.values())
+            return [it for it in ("groups", "transactional-ids", "partitions") if f"alter tiny --{it}" not in logs]
+
+        wait("the limits that no broker's log names", unlogged, [])
 
     def schemas(self) -> None:
         admin = self.site.tenant("typed", "--schemas", "2")

@@ -8,13 +8,14 @@ import socket
 import subprocess
 from pathlib import Path
 
+from confluent_kafka import Producer
 from harness.stores import Directory
 from harness.table import expect
 
 from . import console, tokens
 from .contents import Contents, schema
 from .testbed import Site, Testbed
-from .users import PREFIX, TENANTS, User, expect_in, expect_no, wait
+from .users import PATIENCE_SECONDS, PREFIX, TENANTS, User, expect_in, expect_no, wait
 
 CLIENT_METRICS, CLUSTER_AUTHORIZATION_FAILED = 16, 31
 REPORTS = (
@@ -113,6 +114,19 @@ class Surfaces:
             ids = sorted(it["transactional_id"] for it in admin.json("txn", "list")["transactions"])
             expect("the transactional ids", ids, ["checkout", admin.mark])
             expect("the status of their page", console.Visitor(admin).get("/transactions").status, 200)
+
+    def open_transactions_do_not_hang(self) -> None:
+        admin = self.tenants[0]
+        producer = Producer(admin.librdkafka() | {"transactional.id": "checkout"})
+        producer.init_transactions(PATIENCE_SECONDS)
+        producer.begin_transaction()
+        producer.produce("orders", admin.mark)
+        expect("records that were not sent", producer.flush(PATIENCE_SECONDS), 0)
+        try:
+            for user in (admin, self.operator):
+                expect_no("orders", "the list of hanging transactions", user.ottla("txn", "list", "--hanging"))
+        finally:
+            producer.abort_transaction(PATIENCE_SECONDS)
 
     def leaks_are_noticed(self) -> None:
         acme, globex = self.tenants
@@ -295,5 +309,5 @@ def run(testbed: Testbed) -> None:
     it = Surfaces(testbed)
     if testbed.steps(it.start, it.plant):
         testbed.each(it.own_contents, it.transactions, it.leaks_are_noticed, it.passwords, it.delegation_tokens)
-        testbed.each(it.gateway, it.registry)
+        testbed.each(it.open_transactions_do_not_hang, it.gateway, it.registry)
         testbed.each(it.queues, it.tables, it.reports, it.console, it.metrics, it.operator_commands)
