@@ -9,6 +9,7 @@ import java.util.stream.Collectors;
 import kafka.network.SocketServer;
 import kafka.server.*;
 import org.apache.kafka.common.Uuid;
+import org.apache.kafka.common.internals.Topic;
 import org.apache.kafka.common.message.MetadataResponseData.MetadataResponsePartition;
 import org.apache.kafka.common.message.MetadataResponseData.MetadataResponseTopic;
 import org.apache.kafka.common.requests.*;
@@ -24,7 +25,7 @@ class Broker {
 
     final int id;
     final int peerPort = nextPort();
-    /** The port without authentication. It differs from {@link #port} only if the test uses SASL. */
+    /** The port without authentication. It differs from {@link #port} only if the clients sign in. */
     final int plainPort = nextPort();
     final Map<String, String> properties;
     final KafkaBroker standIn = standIn(BrokerServer.class);
@@ -38,7 +39,7 @@ class Broker {
         this.cluster = cluster;
         this.id = id;
         properties = cluster.settings.properties(id);
-        port = cluster.settings.sasl() ? nextPort() : plainPort;
+        port = cluster.settings.signsIn() ? nextPort() : plainPort;
     }
 
     /** The tests have a network namespace of their own, so every port below the ephemeral range is free. */
@@ -79,7 +80,8 @@ class Broker {
         keys.put("broker.data_dir", Settings.quoted(file(".data")));
         keys.put("cluster.seeds", Settings.array(cluster.seeds()));
         keys.put("cluster.listen", Settings.quoted("127.0.0.1:" + peerPort));
-        keys.put("kafka.listen", Settings.quoted("127.0.0.1:" + port));
+        // The tenant's proxy has this port of 127.0.0.1.
+        keys.put("kafka.listen", Settings.quoted((cluster.settings.tenant() ? "127.0.0.2:" : "127.0.0.1:") + port));
         keys.put("kafka.advertise", Settings.quoted("localhost:" + port));
         for (String unused : List.of("admin", "registry", "gateway")) {
             keys.put(unused + ".listen", Settings.quoted(""));
@@ -100,7 +102,7 @@ class Broker {
             }
             toml.append(parts[1] + " = " + key.getValue() + "\n");
         }
-        if (cluster.settings.sasl()) {
+        if (cluster.settings.signsIn()) {
             toml.append("[[kafka.listener]]\nprotocol = 'PLAINTEXT'\nlisten = '127.0.0.1:" + plainPort + "'\n");
         }
         return toml.toString();
@@ -111,7 +113,7 @@ class Broker {
             if (!running()) {
                 throw new AssertionError("broker " + id + " exited: " + log());
             }
-            return metadata().brokers().size() >= count;
+            return metadata(cluster.settings.signsIn() ? plainPort : port).brokers().size() >= count;
         });
     }
 
@@ -138,7 +140,11 @@ class Broker {
     }
 
     MetadataResponse metadata() {
-        try (Socket socket = new Socket("127.0.0.1", cluster.settings.sasl() ? plainPort : port)) {
+        return metadata(cluster.settings.sasl() ? plainPort : port);
+    }
+
+    private MetadataResponse metadata(int at) {
+        try (Socket socket = new Socket("127.0.0.1", at)) {
             socket.setSoTimeout(10_000);
             socket.setTcpNoDelay(true);
             return IntegrationTestUtils.sendAndReceive(MetadataRequest.Builder.allTopics().build((short) 12), socket);
@@ -149,7 +155,9 @@ class Broker {
 
     /** Uses the listing of all topics, because a request that names __consumer_offsets would create it. */
     List<MetadataResponsePartition> partitions(String topic) {
-        MetadataResponseTopic found = metadata().data().topics().find(topic);
+        // Only the operator sees internal topics.
+        boolean isHidden = cluster.settings.tenant() && Topic.isInternal(topic);
+        MetadataResponseTopic found = (isHidden ? metadata(plainPort) : metadata()).data().topics().find(topic);
         return found == null ? List.of() : found.partitions();
     }
 

@@ -1,5 +1,6 @@
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.io.Writer;
 import java.nio.file.Path;
 import java.util.*;
 import java.util.concurrent.Callable;
@@ -27,12 +28,15 @@ class OttlaCluster implements ClusterInstance {
     final Path dir = Path.of(System.getProperty("java.io.tmpdir"), "ottla-" + UUID.randomUUID());
 
     private final List<Broker> all;
+    private final String test;
+    private Process front;
     private String clusterId;
     private volatile boolean started;
     private volatile boolean stopped;
 
-    OttlaCluster(Settings settings) {
+    OttlaCluster(Settings settings, String test) {
         this.settings = settings;
+        this.test = test;
         all = IntStream.range(0, config().numBrokers()).mapToObj(id -> new Broker(this, id)).toList();
     }
 
@@ -137,6 +141,9 @@ class OttlaCluster implements ClusterInstance {
         started = true;
         all.forEach(Broker::launch);
         all.forEach(broker -> broker.awaitBrokers(all.size()));
+        if (settings.tenant()) {
+            startFront();
+        }
         clusterId = all.get(0).metadata().clusterId();
 
         if (settings.sasl()) {
@@ -147,6 +154,27 @@ class OttlaCluster implements ClusterInstance {
         }
         if (!settings.dynamic().isEmpty()) {
             setDynamicConfigs();
+        }
+    }
+
+    /** Starts the proxy, which creates the tenant and its neighbor. */
+    private void startFront() {
+        List<String> command = new ArrayList<>(List.of(
+                System.getProperty("ottla.python"),
+                System.getProperty("ottla.front"),
+                test,
+                System.getProperty("ottla.front.log"),
+                operatorAddress()));
+        all.forEach(broker -> command.add(String.valueOf(broker.port)));
+        ProcessBuilder builder = new ProcessBuilder(command).redirectError(ProcessBuilder.Redirect.INHERIT);
+        builder.environment().put("OTTLA_BIN", System.getProperty("ottla.bin"));
+        try {
+            front = builder.start();
+            if (!"ready".equals(front.inputReader().readLine())) {
+                throw new AssertionError("the tenant's proxy did not start");
+            }
+        } catch (IOException e) {
+            throw new UncheckedIOException(e);
         }
     }
 
@@ -184,7 +212,7 @@ class OttlaCluster implements ClusterInstance {
         settings.dynamic().forEach((name, value) ->
                 changes.add(new AlterConfigOp(new ConfigEntry(name, value), AlterConfigOp.OpType.SET)));
         var allBrokers = new ConfigResource(ConfigResource.Type.BROKER, "");
-        try (Admin admin = superUser()) {
+        try (Admin admin = operator()) {
             get(admin.incrementalAlterConfigs(Map.of(allBrokers, changes)).all());
         }
     }
@@ -194,6 +222,13 @@ class OttlaCluster implements ClusterInstance {
         stopped = true;
         all.forEach(Broker::kill);
         try {
+            if (front != null) {
+                try (Writer input = front.outputWriter()) {
+                    input.write(logs());
+                }
+                front.onExit().join();
+                front = null;
+            }
             Utils.delete(dir.toFile());
         } catch (IOException e) {
             throw new UncheckedIOException(e);
@@ -269,11 +304,17 @@ class OttlaCluster implements ClusterInstance {
         return all.stream().filter(Broker::running).toList();
     }
 
+    /** Returns a super user of the tenant that the test's clients are in. */
     private Admin superUser() {
-        if (settings.sasl()) {
-            return Admin.create(Map.of("bootstrap.servers", "127.0.0.1:" + all.get(0).plainPort));
-        }
-        return admin();
+        return settings.sasl() ? operator() : admin();
+    }
+
+    private Admin operator() {
+        return settings.signsIn() ? Admin.create(Map.of("bootstrap.servers", operatorAddress())) : admin();
+    }
+
+    private String operatorAddress() {
+        return "127.0.0.1:" + all.get(0).plainPort;
     }
 
     private static <T> T get(KafkaFuture<T> future) {

@@ -20,8 +20,10 @@ public class OttlaTests implements TestTemplateInvocationContextProvider {
         // Variants that differ only in what Ottla does not have (dedicated controllers, the share persister) run once.
         Map<String, TestTemplateInvocationContext> variants = new LinkedHashMap<>();
         new ClusterTestExtensions().provideTestTemplateInvocationContexts(test).forEach(original -> {
-            Settings settings = new Settings(configOf(original), test.getRequiredTestClass().getSimpleName());
-            variants.putIfAbsent(settings.identity(), ON_KAFKA ? original : new Variant(new OttlaCluster(settings)));
+            String testClass = test.getRequiredTestClass().getSimpleName();
+            Settings settings = new Settings(configOf(original), testClass);
+            OttlaCluster cluster = new OttlaCluster(settings, testClass + "." + test.getRequiredTestMethod().getName());
+            variants.putIfAbsent(settings.identity(), ON_KAFKA ? original : new Variant(cluster));
         });
         return variants.values().stream();
     }

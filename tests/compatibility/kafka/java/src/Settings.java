@@ -112,6 +112,16 @@ record Settings(ClusterConfig config, String testClass) {
         return config.brokerSecurityProtocol() == SecurityProtocol.SASL_PLAINTEXT;
     }
 
+    /** Whether the test's clients reach the brokers through the proxy that signs them in to a tenant. */
+    boolean tenant() {
+        return System.getProperty("ottla.front") != null;
+    }
+
+    /** Whether the runner sets the cluster up through a second listener, which has no authentication. */
+    boolean signsIn() {
+        return sasl() || tenant();
+    }
+
     boolean tiered() {
         return Boolean.parseBoolean(properties(0).get("remote.log.storage.system.enable"));
     }
@@ -138,6 +148,10 @@ record Settings(ClusterConfig config, String testClass) {
         bounds(properties).forEach((key, value) -> keys.put(key, value.toString()));
         // Ottla does not accept 0.
         keys.replace("groups.session_timeout_min_ms", "0", "1");
+        if (tenant()) {
+            // A tenant may have a quarter of a broker's share sessions.
+            keys.computeIfPresent("queues.sessions", (key, value) -> String.valueOf(4 * Long.parseLong(value)));
+        }
 
         if (properties.containsKey("broker.rack")) {
             keys.put("broker.rack", quoted(properties.get("broker.rack")));
@@ -149,11 +163,10 @@ record Settings(ClusterConfig config, String testClass) {
         });
 
         String superUsers = properties.getOrDefault("super.users", "User:plain-admin");
-        if (sasl()) {
+        if (signsIn()) {
             String mechanisms = properties.getOrDefault("sasl.enabled.mechanisms", "PLAIN");
             keys.put("kafka.protocol", quoted("SASL_PLAINTEXT"));
             keys.put("security.mechanisms", array(List.of(mechanisms.split(","))));
-            // The runner sets the cluster up through a second listener, which has no authentication.
             superUsers += ";User:ANONYMOUS";
         }
         if (checksAccess(properties)) {
@@ -192,6 +205,9 @@ record Settings(ClusterConfig config, String testClass) {
     Optional<String> unmetNeed() {
         if (config.brokerSecurityProtocol().name.contains("SSL")) {
             return Optional.of("the kit's TLS keystores");
+        }
+        if (sasl() && tenant()) {
+            return Optional.of("its own SASL users");
         }
         if (config.metadataVersion().isLessThan(MetadataVersion.IBP_4_0_IV0)) {
             return Optional.of("an old metadata.version");
