@@ -10,8 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use ottla_base::ids::{BrokerId, TopicId};
+use ottla_base::namespace::tenant_of;
 use ottla_base::scope::PartitionScope;
 use ottla_metrics::TenantStats;
+use ottla_state::tenants::Selection;
 use ottla_state::tenants::{Limit, TenantSettings};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -36,6 +38,8 @@ pub(crate) struct Question {
     pub(crate) views: Vec<[u8; 16]>,
     /// Whether the receiver responds with its total of one tenant's storage instead of its own share.
     pub(crate) wants_total: bool,
+    /// Whether to let the transactional ids expire, if this broker knows that the tenant is deleted.
+    pub(crate) cleans_up: bool,
 }
 
 #[derive(Default, Deserialize, Serialize)]
@@ -98,6 +102,9 @@ fn stored_bytes(context: &Context, namespace: &str) -> u64 {
 async fn own_share(context: &Context, question: &Question) -> Answer {
     let mut answer = Answer::default();
     for namespace in &question.namespaces {
+        if question.cleans_up {
+            Box::pin(clean_up(context, namespace)).await;
+        }
         let mut usage = Usage::default();
         if let Some(state) = context.tenants.get(namespace) {
             usage.connections = state.connections.load(Relaxed);
@@ -337,4 +344,24 @@ fn metrics(context: &Context) -> (BTreeMap<String, TenantStats>, BTreeMap<String
         )
     });
     (tenants.into_iter().map(stats).collect(), hidden.collect())
+}
+
+/// Whatever this misses is unreachable, and expires like any unused id.
+async fn clean_up(context: &Context, namespace: &str) {
+    let user = format!("@{}", tenant_of(namespace));
+    if namespace.is_empty()
+        || !context
+            .controller
+            .read(|it| it.tenants().select(&user) == Selection::Deleted)
+    {
+        return;
+    }
+    let coordinators = &context.transactions.coordinators;
+    join_all(coordinators.ids().into_iter().map(|id| {
+        let namespace = namespace.to_owned();
+        coordinators.inspect(id, move |round| {
+            round.shard.expire_in(&namespace, round.now)
+        })
+    }))
+    .await;
 }

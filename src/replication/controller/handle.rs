@@ -866,10 +866,14 @@ impl Topics for ControllerHandle {
     }
 
     fn names_since(&self, version: u64) -> Option<Vec<Text>> {
+        self.names_since_for(Some(""), version)
+    }
+
+    fn names_since_for(&self, namespace: Option<&str>, version: u64) -> Option<Vec<Text>> {
         self.read(|controller| {
             Some(
                 controller
-                    .topics_changed_since(RaftIndex(version))?
+                    .topics_changed_for(namespace, RaftIndex(version))?
                     .into_iter()
                     .map(Text::from)
                     .collect(),

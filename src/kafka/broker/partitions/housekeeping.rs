@@ -282,7 +282,7 @@ impl Partitions {
         }
         let controller = Arc::clone(&self.controller);
         let version = controller.version();
-        let mut deleted = compared.and_then(|compared| controller.names_since(compared));
+        let mut deleted = compared.and_then(|compared| controller.names_since_for(None, compared));
         match &mut deleted {
             Some(names) => names.retain(|name| controller.readable_id(name).is_none()),
             None if may_expire => {}

@@ -455,6 +455,9 @@ pub(super) async fn create_and_wait(
         Some(Err((ErrorCode::NOT_CONTROLLER | ErrorCode::REQUEST_TIMED_OUT, _))) | None => {
             Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
         }
+        Some(Err((ErrorCode::POLICY_VIOLATION, why))) if call.tenant.is_some() => {
+            Err(call.refuse_over_limit(&why))
+        }
         Some(Err((code, _))) => Err(code),
     }
 }

@@ -37,6 +37,20 @@ pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeP
                         active_producers: producers(&replica),
                         ..Default::default()
                     },
+                    // Nobody writes to a view.
+                    Err(_)
+                        if allowed.is_ok()
+                            && call
+                                .context
+                                .controller
+                                .read(|it| it.why_not_a_topic(&name))
+                                .is_some() =>
+                    {
+                        PartitionResponse {
+                            partition_index,
+                            ..Default::default()
+                        }
+                    }
                     Err(error_code) => PartitionResponse {
                         partition_index,
                         ..failed(&name, error_code)

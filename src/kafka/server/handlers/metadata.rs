@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ottla_base::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
+use ottla_base::namespace::local;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::{
     MetadataRequestTopic, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -17,7 +18,8 @@ use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use ottla_protocol::value::Text;
 use ottla_state::access::{Operation, ResourceType};
 use ottla_state::metadata::CoordinatorKind;
-use ottla_state::metadata::names::{check_stored_name, is_internal};
+use ottla_state::metadata::Readable;
+use ottla_state::metadata::names::{TRANSACTIONS_TOPIC, check_stored_name, is_internal};
 use tokio::time::Instant;
 
 use super::topic_view::{self, PartitionView, TopicView};
@@ -259,9 +261,19 @@ async fn by_name(
 
 fn view(call: &Call, name: &str) -> Option<TopicView> {
     call.context.controller.read(|controller| {
-        controller
-            .readable(name)
-            .map(|topic| TopicView::of(controller, topic))
+        let coordinators = || {
+            // A tenant's tools need the leaders to know that a listing of transactions is complete.
+            let source = controller
+                .topic(local(name))
+                .filter(|it| it.name == TRANSACTIONS_TOPIC)?;
+            Some(Readable {
+                id: TopicId::ZERO,
+                name,
+                source,
+            })
+        };
+        let found = controller.readable(name).or_else(coordinators);
+        found.map(|topic| TopicView::of(controller, topic))
     })
 }
 

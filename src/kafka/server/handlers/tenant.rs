@@ -301,6 +301,14 @@ async fn change(
         if let Err(broker) = context.controller.await_everywhere().await {
             warnings.push(format!("broker {broker} has not applied the change yet").into());
         }
+        if request.action == action::DELETE {
+            let question = Question {
+                namespaces: vec![settings.namespace.clone()],
+                cleans_up: true,
+                ..Question::default()
+            };
+            tenant_usage::gather(context, &question).await;
+        }
     }
     if request.action == action::CREATE {
         warnings.extend(risks(call).map(Text::from_static));

@@ -276,7 +276,9 @@ impl GroupShard {
             // A share group keeps its delivery state until it is deleted.
             !matches!(group, Group::Share(_))
                 && group.is_empty()
-                && (has_been_long || group.is_simple())
+                // Its first member may be between two JoinGroup requests.
+&& !matches!(group, Group::Classic(it) if !it.is_vacant())
+&& (has_been_long || group.is_simple())
                 && !has_offsets()
                 && !self.pending.has_any(&offsets_of(id))
         };

@@ -50,7 +50,10 @@ impl Topics for Scoped<'_> {
     }
 
     fn names_since(&self, version: u64) -> Option<Vec<Text>> {
-        let names = self.all.names_since(version)?.into_iter();
+        let names = self
+            .all
+            .names_since_for(Some(namespace_of(self.group)), version)?
+            .into_iter();
         Some(names.filter_map(|it| self.own(it)).collect())
     }
 

@@ -30,6 +30,11 @@ pub trait Topics {
     /// Returns the names of the topics that were created, deleted or expanded since `version`, or
     /// `None` if these changes are unknown.
     fn names_since(&self, version: u64) -> Option<Vec<Text>>;
+    /// Like [`Self::names_since`], but may ignore the ACLs of other tenants than this one.
+    #[doc(hidden)]
+    fn names_since_for(&self, _namespace: Option<&str>, version: u64) -> Option<Vec<Text>> {
+        self.names_since(version)
+    }
     /// Returns whether ACLs hide a topic from a client. An ACL change also changes `version` and
     /// makes `names_since` return `None`.
     fn is_hidden(&self, _name: &str, _from: &AclIdentity) -> bool {

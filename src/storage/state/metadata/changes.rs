@@ -107,7 +107,11 @@ impl ClusterMetadata {
                 | access::AccessChange::AclAdded(_)
                 | access::AccessChange::AclRemoved(_),
             )) => {
-                self.changes.rights_changed = at;
+                let namespace = match record {
+                    Record::Tenant(TenantChange::Access(it, _)) => it.clone(),
+                    _ => String::new(),
+                };
+                self.changes.rights_changed.insert(namespace, at);
                 return;
             }
             Record::BrokerJoined { broker, .. }
@@ -224,7 +228,18 @@ impl ClusterMetadata {
     /// change may have altered which topics clients can see.
     #[must_use]
     pub fn topics_changed_since(&self, index: RaftIndex) -> Option<BTreeSet<&str>> {
-        if index < self.changes.rights_changed {
+        self.topics_changed_for(Some(""), index)
+    }
+
+    /// Like [`Self::topics_changed_since`], but only the ACLs of one tenant count, or none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn topics_changed_for(
+        &self,
+        namespace: Option<&str>,
+        index: RaftIndex,
+    ) -> Option<BTreeSet<&str>> {
+        if Some(&index) < namespace.and_then(|it| self.changes.rights_changed.get(it)) {
             return None;
         }
         Some(

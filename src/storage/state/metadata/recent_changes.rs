@@ -24,7 +24,7 @@ pub(super) struct Changes {
     /// The history is incomplete up to and including this index.
     forgotten: RaftIndex,
     /// The index of the last entry that changed the ACLs or their enforcement.
-    pub(super) rights_changed: RaftIndex,
+    pub(super) rights_changed: BTreeMap<String, RaftIndex>,
     pub(super) latest: VecDeque<Change>,
     /// The version of the snapshot that the state was restored from.
     restored: RaftIndex,

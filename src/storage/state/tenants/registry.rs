@@ -85,13 +85,13 @@ impl TenantRegistry {
     }
 
     pub(crate) fn count_partitions(&mut self, topic: &str, added: usize, removed: usize) {
-        match (
-            namespace_of(topic),
-            self.partition_count(namespace_of(topic)) + added - removed,
-        ) {
-            ("", _) => None,
-            (namespace, 0) => self.partitions.remove(namespace),
-            (namespace, count) => self.partitions.insert(namespace.to_owned(), count),
+        let namespace = namespace_of(topic);
+        if namespace.is_empty() {
+            return;
+        }
+        match self.partition_count(namespace) + added - removed {
+            0 => self.partitions.remove(namespace),
+            count => self.partitions.insert(namespace.to_owned(), count),
         };
     }
 

@@ -289,6 +289,20 @@ impl TransactionShard {
         from.take_while(|it| it.0.starts_with(namespace)).count()
     }
 
+    /// Lets the IDs of a deleted tenant expire now. An ongoing transaction is aborted, and its ID expires as usual.
+    #[doc(hidden)]
+    pub fn expire_in(&mut self, namespace: &str, now: Now) {
+        let from = self
+            .entries
+            .range(Text::from(namespace)..)
+            .map(|it| it.0.clone());
+        for id in Vec::from_iter(from.take_while(|it| it.starts_with(namespace))) {
+            let (id, mut entry) = self.remove_entry(&id).expect("it was just listed");
+            entry.deadline = entry.deadline.map(|at| at.min(now.moment));
+            self.insert_entry(id, entry);
+        }
+    }
+
     /// Iterates over all transactional IDs and their states, ordered by ID.
     pub fn all(&self) -> impl ExactSizeIterator<Item = (&Text, &Transaction)> {
         self.entries
