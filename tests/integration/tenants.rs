@@ -91,7 +91,7 @@ fn commit(client: &mut Client, group: &str, topic: &str) -> ErrorCode {
     })
 }
 
-fn begin(client: &mut Client, id: &str) -> InitProducerIdResponse {
+pub fn begin(client: &mut Client, id: &str) -> InitProducerIdResponse {
     let producer = Identity::new(id);
     until("the id has a coordinator", || {
         client.ask(&producer.find_coordinator());

@@ -7,11 +7,12 @@ use ottla_protocol::messages::OttlaViewRequest;
 use ottla_protocol::messages::tenant::action;
 use ottla_protocol::record::{BatchBuilder, NewRecord, read_records};
 
-use crate::security::kit::admin;
+use crate::security::kit::{admin, until};
 use crate::security::requests::{FETCH, OK, TOPIC, fetch, set_config};
 use crate::security::site::{SASL, Site};
 use crate::support::client::{Client, produce};
 use crate::support::server::Server;
+use crate::support::transactional::{Identity, V2};
 use crate::tenants::{tenant, topic_names};
 
 fn view(name: &str, filter: &str) -> OttlaViewRequest {
@@ -201,5 +202,36 @@ fn a_view_crosses_tenants_if_the_operator_creates_it_or_both_admins_agree() {
     assert_eq!(
         read(&mut acme, "offered", 0),
         Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    );
+}
+
+#[test]
+fn a_reader_of_uncommitted_records_gets_the_markers_that_a_link_must_copy() {
+    let server = Server::start();
+    let mut client = server.connect();
+    client.create_topic("orders", 1);
+    let begun = crate::tenants::begin(&mut client, "payments");
+    let producer = Identity {
+        id: begun.producer_id,
+        epoch: begun.producer_epoch,
+        ..Identity::new("payments")
+    };
+    client.ask_in(V2.produce, &producer.produce("orders", 0, "wanted"));
+    assert_eq!(client.ask_in(V2.end, &producer.end(true)).error_code, OK);
+    accepted(&mut client, &view("few", "@value=wanted"));
+    let batches = until("the marker is written", || {
+        let partition = client
+            .ask_in(FETCH, &fetch("few", 1))
+            .responses
+            .remove(0)
+            .partitions
+            .remove(0);
+        partition.records.filter(|it| !it.is_empty())
+    });
+    assert_eq!(
+        BatchHeader::parse(&batches.into_bytes())
+            .unwrap()
+            .producer_id,
+        producer.id
     );
 }

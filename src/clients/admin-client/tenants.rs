@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_cli_common::quantity;
 use ottla_cli_common::value::shown;
+use ottla_client::all_tenants;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::messages::alter_user_scram_credentials::ScramCredentialUpsertion;
 use ottla_protocol::messages::tenant::{DescribedTenant, DescribedView, TenantFigure, action};
@@ -12,6 +13,8 @@ use ottla_state::access::ScramHash;
 use ottla_state::tenants::Limit;
 use serde::Serialize;
 
+use crate::cluster_status::fetch_detailed_health;
+use crate::health::Health;
 use crate::impact::counted;
 
 /// A tenant.
@@ -317,4 +320,42 @@ pub async fn why_not_a_topic(client: &mut Client, name: &str) -> Option<String> 
     Some(format!(
         "{name} is a view, which is read-only and not for queues: use its source, or `ottla view`"
     ))
+}
+
+/// Returns what becomes of the views if these topics of a tenant are deleted.
+pub fn effects_on_views<'a>(
+    views: &'a [View],
+    tenant: &'a str,
+    is_deleted: impl Fn(&str) -> bool + 'a,
+) -> impl Iterator<Item = String> + 'a {
+    let is_affected = move |it: &&View| {
+        it.source_tenant == tenant && it.source.as_deref().is_some_and(&is_deleted)
+    };
+    views
+        .iter()
+        .filter(is_affected)
+        .map(|it| format!("disable view {} of tenant {} for good", it.name, it.tenant))
+}
+
+/// Like [`fetch_detailed_health`], but an operator also gets the partitions of all tenants.
+///
+/// # Errors
+/// Fails if no broker responds.
+pub async fn health_of_all(client: &mut Client, named_max: usize) -> Result<Health, ClientError> {
+    let request = OttlaViewRequest {
+        action: action::DESCRIBE,
+        name: ".".into(),
+        ..Default::default()
+    };
+    if !client
+        .call_any(&request)
+        .await
+        .is_ok_and(|it| it.has_other_tenants)
+    {
+        return fetch_detailed_health(client, named_max).await;
+    }
+    all_tenants::asking(Box::pin(async {
+        fetch_detailed_health(&mut client.duplicate().await?, named_max).await
+    }))
+    .await
 }

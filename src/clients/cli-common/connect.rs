@@ -291,7 +291,7 @@ fn note_throttling(broker: &str, time: Duration) {
     if time >= Duration::from_secs(1) {
         NOTED.call_once(|| {
             notice!(
-                "ottla: a quota on broker {} slows this command down, now by {} s; see `ottla quota list`",
+                "ottla: a quota on broker {} slows this command down, now by {} s; see `ottla quota list`, or `ottla tenant describe`",
                 shown(broker),
                 time.as_secs()
             );

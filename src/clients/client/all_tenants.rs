@@ -23,3 +23,15 @@ pub(crate) fn software_version() -> String {
     };
     format!("{}{suffix}", env!("CARGO_PKG_VERSION"))
 }
+
+/// Like [`ask`], but only for the connections that `work` opens.
+pub async fn asking<T>(work: impl Future<Output = T>) -> T {
+    let mut work = std::pin::pin!(work);
+    std::future::poll_fn(|task| {
+        let before = IS_WANTED.replace(true);
+        let polled = work.as_mut().poll(task);
+        IS_WANTED.set(before);
+        polled
+    })
+    .await
+}

@@ -132,6 +132,21 @@ impl Client {
         self.timeout
     }
 
+    /// Returns a client with the same credentials, and connections of its own.
+    ///
+    /// # Errors
+    /// Fails if no broker responds.
+    #[doc(hidden)]
+    pub async fn duplicate(&self) -> Result<Self, ClientError> {
+        Self::connect_by(
+            &self.bootstrap,
+            self.route.shortcut.clone(),
+            self.credentials.clone(),
+            self.timeout,
+        )
+        .await
+    }
+
     /// Returns whether this client uses `read_committed` isolation. If so, partitions end at their
     /// last stable offset, and offset fetches require stable offsets.
     #[must_use]

@@ -231,6 +231,15 @@ impl Call {
         !throttle_time.is_zero()
     }
 
+    /// Checks that the client's tenant may store more.
+    pub(super) async fn check_storage(&self) -> Result<(), String> {
+        let Some((tenant, settings)) = self.session.tenant().zip(self.tenant.as_ref()) else {
+            return Ok(());
+        };
+        let checked = crate::tenant_usage::check_storage(&self.context, tenant, settings).await;
+        checked.inspect_err(|why| _ = self.refuse_over_limit(why))
+    }
+
     /// Returns the error for a request above a tenant's limit, and logs why: few responses have a message.
     pub(super) fn refuse_over_limit(&self, why: &str) -> ErrorCode {
         if self

@@ -24,6 +24,7 @@ use ottla_state::access::{Credential, ScramHash};
 use ottla_state::broker_config::{CONNECTIONS, DynamicConfigs};
 use ottla_state::group_config::Bounds;
 use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
+use ottla_state::tenants::Limit;
 use ottla_state::tenants::{Selection, View};
 use ottla_state::topic_config::{self, BrokerValues};
 use rand::Rng;
@@ -250,12 +251,14 @@ impl Context {
     /// Puts a newly authenticated principal into the tenant that its name selects.
     ///
     /// # Errors
-    /// Fails if that tenant has been deleted.
+    /// Fails if that tenant has been deleted or locked out.
     #[doc(hidden)]
     pub fn select_tenant(&self, principal: Principal) -> Result<Principal, &'static str> {
         self.controller
             .read(|it| match it.tenants().select(principal.user()) {
                 Selection::Default => Ok(principal),
+// The HTTP ports count no connections, but must also keep such a tenant out.
+Selection::Tenant(tenant) if tenant.settings.limit(Limit::Connections) == Some(0) => Err("The tenant is limited to 0 connections. Ask the operator to run `ottla tenant alter --connections`."),
                 Selection::Tenant(tenant) => Ok(principal.in_tenant(&tenant.settings.namespace)),
                 Selection::Deleted => Err("the user's tenant has been deleted"),
             })

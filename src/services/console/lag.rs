@@ -17,8 +17,7 @@ use ottla_protocol::messages::{ListGroupsRequest, ListOffsetsRequest, OffsetFetc
 use ottla_protocol::wire::Request;
 use tokio::time::Instant;
 
-const NO_HISTORY: &str =
-    "rates, lag history and slow requests require the DescribeConfigs permission on the cluster.";
+const NO_HISTORY: &str = "rates, lag history and slow requests require the DescribeConfigs permission on the cluster, in the default tenant.";
 const GROUPS_PER_REQUEST: usize = 500;
 /// The time budget for fetching committed offsets. Any remaining groups are skipped once it is
 /// spent.

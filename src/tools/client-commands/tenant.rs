@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use ottla_admin_client::consent::Consent;
 use ottla_admin_client::tenants::{self, Tenant, amount, parse_limit, size};
+use ottla_admin_client::topic_backup::prepare_deletion;
 use ottla_cli_common::connect::{self, Connect, Failure, Format};
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::notice;
@@ -251,6 +252,7 @@ async fn delete(
     consent: Consent,
     connect: &Connect,
 ) -> Result<(), Failure> {
+    ottla_client::all_tenants::ask();
     let mut client = consent.connect(connect).await?;
     let tenant = match find(&mut client, name).await {
         Err(Failure::NotFound(_)) if if_exists => return Ok(()),
@@ -269,6 +271,15 @@ async fn delete(
     consent.review_effects(&mut client, effects).await?;
     if consent.dry_run {
         return Ok(());
+    }
+    for topic in client.metadata(None, false).await?.topics {
+        if let Some(name) = topic.name.filter(|it| it.starts_with(&tenant.namespace)) {
+            let notes = prepare_deletion(&mut client, &name).await;
+            notes
+                .iter()
+                .filter(|it| it.starts_with("warning"))
+                .for_each(|it| notice!("ottla: {}", shown(it)));
+        }
     }
     request.validate_only = false;
     outcome(tenants::call(&mut client, &request).await).map(drop)

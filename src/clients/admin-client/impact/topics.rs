@@ -96,15 +96,11 @@ pub async fn of_topic_deletion(client: &mut Client, topics: &[&str]) -> Impact {
                 .effects
                 .retain(|it| !it.starts_with(&format!("delete topic {} ", view.name)));
         }
-        let is_affected = |it: &&crate::tenants::View| {
-            it.source_tenant == own && it.source.as_deref().is_some_and(|it| topics.contains(&it))
-        };
-        impact.effects.extend(
-            views
-                .iter()
-                .filter(is_affected)
-                .map(|it| format!("disable view {} of tenant {} for good", it.name, it.tenant)),
-        );
+        impact
+            .effects
+            .extend(crate::tenants::effects_on_views(&views, &own, |it| {
+                topics.contains(&it)
+            }));
     }
     impact
 }

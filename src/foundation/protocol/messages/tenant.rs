@@ -108,6 +108,8 @@ message! {
         error_message: Option<Text> [0..] [null 0..] [is Message],
         /// The client's own tenant.
         tenant: Text [0..],
+        /// Whether the client is in the default tenant of a cluster with others.
+        has_other_tenants: bool [0..],
         /// The described views, or the changed one.
         views: Vec<DescribedView> [0..],
         /// What the client should know about a change.

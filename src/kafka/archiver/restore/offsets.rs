@@ -47,17 +47,25 @@ pub(super) async fn append(
 
 fn restored_topics(metadata: &ClusterMetadata) -> BTreeMap<String, RestoredTopic> {
     let restores = metadata.storage().restores();
-    restores
-        .filter(|(id, restore)| restore.source.topic == *id)
-        .filter_map(|(id, restore)| {
-            let finished = restore.finished.iter();
-            let offsets = finished
+    let mut topics = BTreeMap::new();
+    for (source, restore) in restores.filter(|(id, restore)| restore.source.topic == *id) {
+        let own = metadata.topic_by_id(source).map(|it| (source, &it.name));
+        // A view has the offsets of its source.
+        let views = metadata
+            .tenants()
+            .views()
+            .of_source(source)
+            .filter(|it| !it.is_offered);
+        for (id, name) in own.into_iter().chain(views.map(|it| (it.id, &it.name))) {
+            let offsets = restore
+                .finished
+                .iter()
                 .map(|(index, it)| (*index, it.start..it.end))
                 .collect();
-            let name = metadata.topic_by_id(id)?.name.clone();
-            Some((name, RestoredTopic { id, offsets }))
-        })
-        .collect()
+            topics.insert(name.clone(), RestoredTopic { id, offsets });
+        }
+    }
+    topics
 }
 
 fn batches(records: &[Record], mut next: Offset, now: Timestamp) -> Vec<Bytes> {

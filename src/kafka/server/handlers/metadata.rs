@@ -294,9 +294,16 @@ fn failed(error_code: ErrorCode, name: Option<Text>, topic_id: TopicId) -> Metad
 }
 
 fn describe(call: &Call, view: TopicView) -> MetadataResponseTopic {
-    let topic_id = view.shown_id;
+    let (topic_id, is_view) = (view.shown_id, view.shown_id != view.id);
     let mut topic = handle_leaderless(call, describe_some(call, view, |_| true), true);
     reset_misrouted(call, &mut topic);
+    if is_view && topic_id != TopicId::ZERO {
+        // Clients ignore an epoch below the one that they last saw under this name, which may have been another topic's.
+        topic
+            .partitions
+            .iter_mut()
+            .for_each(|it| it.leader_epoch = -1);
+    }
     MetadataResponseTopic { topic_id, ..topic }
 }
 

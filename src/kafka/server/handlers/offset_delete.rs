@@ -47,7 +47,7 @@ pub async fn handle(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteRe
             let topic_id = call
                 .context
                 .controller
-                .topic_id(&topic.name)
+                .source_id(&topic.name)
                 .filter(|_| allowed.is_ok());
             (
                 topic.name.detached(),

@@ -34,7 +34,6 @@ use crate::call::Call;
 use crate::error;
 use crate::memory::MemoryPermit;
 use crate::reply::{ConnectionError, Reply, ReplySlot};
-use crate::tenant_usage;
 
 /// The first version that identifies topics by id (KIP-516).
 const IDS_FROM: i16 = 13;
@@ -116,15 +115,10 @@ pub async fn handle(
         .iter()
         .map(|topic| allowed.and_then(|()| authorize_topic(call, topic)))
         .collect();
-    let mut refusal = None;
-    if let Some((tenant, settings)) = call.session.tenant().zip(call.tenant.as_ref()) {
-        refusal = tenant_usage::check_storage(&call.context, tenant, settings)
-            .await
-            .err();
-        refusal
-            .iter()
-            .for_each(|why| _ = call.refuse_over_limit(why));
-    }
+    let refusal = match call.tenant {
+        Some(_) => Box::pin(call.check_storage()).await.err(),
+        None => None,
+    };
     let admissions = match &request.transactional_id {
         // Box the future so that non-transactional requests do not pay for its size. Awaiting it
         // here blocks the connection's next request, which preserves ordering.

@@ -218,6 +218,9 @@ async fn copy(call: &Call, request: &OttlaStorageRequest) -> Outcome {
             .map_err(denied)?;
     }
     if call.context.controller.topic_id(name).is_none() {
+        call.check_storage()
+            .await
+            .map_err(|why| (ErrorCode::POLICY_VIOLATION, why))?;
         call.charge_mutation(found.topic.partitions.len(), 0)
             .map_err(denied)?;
     }

@@ -11,7 +11,6 @@ use ottla_protocol::messages::{OttlaViewRequest, OttlaViewResponse};
 use ottla_protocol::value::Text;
 use ottla_schema::filter::{Filter, Source};
 use ottla_state::access::Operation;
-use ottla_state::links::SchemaSync;
 use ottla_state::metadata::names::check_name;
 use ottla_state::metadata::{ClusterMetadata, Record};
 use ottla_state::tenants::{TenantChange, View};
@@ -35,6 +34,7 @@ pub async fn handle(call: &Call, request: OttlaViewRequest) -> OttlaViewResponse
     };
     let outcome = outcome.map(|it| OttlaViewResponse {
         tenant: tenant_of(call.namespace()).into(),
+        has_other_tenants: call.has_tenants && call.namespace().is_empty(),
         ..it
     });
     outcome.unwrap_or_else(|error| {
@@ -191,12 +191,10 @@ async fn create(call: &Call, request: &OttlaViewRequest) -> Outcome {
         .map(|it| Filter::parse(it).and_then(|it| it.check_numbers().map(|()| it)))
         .transpose();
     let filter = filter.map_err(|why| invalid(format!("Invalid filter: {why}")))?;
-    let reads = |source| {
-        filter
-            .iter()
-            .flat_map(Filter::sources)
-            .any(|it| *it == source)
-    };
+    let decodes = filter
+        .iter()
+        .flat_map(Filter::sources)
+        .any(|it| !matches!(it, Source::Header(_)));
     let is_by_key = filter
         .iter()
         .flat_map(Filter::sources)
@@ -232,13 +230,11 @@ async fn create(call: &Call, request: &OttlaViewRequest) -> Outcome {
                 Some(_) => "is a view. Use its source, and join both filters with \"and\"",
                 None => "does not exist",
             };
-            (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("The source '{}' {why}.", request.source))
+            (
+                ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                format!("The source '{}' {why}.", request.source),
+            )
         })?;
-        let link = metadata.links().unpromoted(source.id).and_then(|it| metadata.links().get(&it.link));
-        if !is_by_key && reads(Source::Value) && link.is_some_and(|it| it.schemas() != SchemaSync::Off) {
-            let why = "The source is a mirror, whose records may arrive before their schemas, so a filter on values could hide records that match. Promote it first.";
-            return Err((ErrorCode::POLICY_VIOLATION, why.to_owned()));
-        }
         let view = View {
             id,
             name: name.clone(),
@@ -246,11 +242,13 @@ async fn create(call: &Call, request: &OttlaViewRequest) -> Outcome {
             source_name: source_name.clone(),
             filter: request.filter.to_string(),
             is_by_key,
+            decodes,
             is_offered: !call.owns(&name) && !is_operator,
             creator: creator.clone(),
         };
         set(call, metadata, view)
-    }).await
+    })
+    .await
 }
 
 /// Finds the view or the offer that a request names.

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use ottla_admin_client::activity::{self, TopicActivities, TopicActivity};
-use ottla_admin_client::cluster_status::{add_storage, fetch_detailed_health};
+use ottla_admin_client::cluster_status::add_storage;
 use ottla_admin_client::health::{Broker, Health};
+use ottla_admin_client::tenants::health_of_all;
 use ottla_client::{Client, ClientError};
 use ottla_metrics::report::{BrokerReport, KEPT_MS, Rates};
 use ottla_protocol::messages::DescribeLogDirsRequest;
@@ -36,7 +37,7 @@ type Disk = (i64, i64);
 pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
     let topics = visit.with_client(async |client| Ok(activity::topics(client, None).await?));
     let cluster = Box::pin(async {
-        let mut health = fetch_detailed_health(client, NAMED_MAX).await?;
+        let mut health = health_of_all(client, NAMED_MAX).await?;
         add_storage(client, &mut health).await;
 
         let mut query = ClusterQuery::new(client);

@@ -1,9 +1,9 @@
 //! The page for leaderless and under-replicated partitions, and for reassignments.
 
 use maud::{Markup, html};
-use ottla_admin_client::cluster_status::fetch_detailed_health;
 use ottla_admin_client::health::{Health, Partition};
 use ottla_admin_client::impact;
+use ottla_admin_client::tenants::health_of_all;
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
@@ -21,7 +21,7 @@ use crate::show::{count, counted, input, list, sentence, state, table};
 const NAMED_MAX: usize = 200;
 
 pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
-    let health = fetch_detailed_health(client, NAMED_MAX).await?;
+    let health = health_of_all(client, NAMED_MAX).await?;
     let moves = html! {
         @for it in health.moving.iter().take(NAMED_MAX) {
             @let hidden = [("topic", it.topic.as_str()), ("partition", &it.partition.to_string()), ("cancel", "on")];

@@ -153,7 +153,9 @@ impl<'a> Demotions<'a> {
                 let mut records = Vec::from_iter(metadata.decide_producer_ids_above(used));
                 records.push(set_link(&link));
                 for (topic, mirror) in &topics {
-                    if MirroredTopic::read_any(metadata, &topic.name).as_ref() != Some(topic) {
+                    if MirroredTopic::read_any(metadata, &link.stored(&topic.name)).as_ref()
+                        != Some(topic)
+                    {
                         return Err(Error::unavailable(format!(
                             "topic {} has changed meanwhile; try again",
                             topic.name

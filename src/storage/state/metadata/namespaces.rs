@@ -193,7 +193,7 @@ impl ClusterMetadata {
         self.tenants.views().get(name)?;
         let name = local(name);
         Some(format!(
-            "'{name}' is a view, which is read-only and not for share groups. Use its source, or `ottla view`."
+            "'{name}' is a view, which stores nothing and is only for consumers. Use its source, or `ottla view`."
         ))
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_base::ids::TopicId;
+use ottla_base::namespace::{local, namespace_of};
 use ottla_protocol::value::Text;
 
 use super::cluster_version::ClusterVersion;
@@ -95,7 +96,15 @@ impl ClusterMetadata {
         }
         if present.is_none() {
             let count = |it: &str| self.queues.configured_in(it).count() + 1;
-            self.check_derived_limit(group, (Limit::Groups, 1, "groups with configs"), count)?;
+            let checked =
+                self.check_derived_limit(group, (Limit::Groups, 1, "groups with configs"), count);
+            checked.map_err(|mut error| {
+    let mut configured = self.queues.configured_in(namespace_of(group));
+    if let Some(unused) = configured.find(|it| self.queues.topics_of(it).next().is_none()) {
+        error.message += &format!(" A deleted group keeps its configs, as {:?} may have: `ottla queue config --unset` removes them.", local(unused));
+    }
+    error
+})?;
         }
         let change = QueueChange::Configured(group.detached(), settings);
         Ok(vec![Record::Queue(change)])

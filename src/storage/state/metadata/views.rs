@@ -13,6 +13,7 @@ use super::state::ClusterMetadata;
 use super::tenants::refused;
 use super::topics::RequestAllocations;
 use crate::access::{Client, Operation};
+use crate::links::SchemaSync;
 use crate::tenants::{TenantChange, View};
 use crate::topic_config::{self, Values};
 
@@ -74,6 +75,14 @@ impl ClusterMetadata {
             return Some(format!(
                 "its source is compacted, so the filter may test only @key; otherwise {COMPACTED}"
             ));
+        }
+        let link = self
+            .links
+            .unpromoted(view.source)
+            .and_then(|it| self.links.get(&it.link));
+        if view.decodes && link.is_some_and(|it| it.schemas() != SchemaSync::Off) {
+            let why = "its source is a mirror, whose records may arrive before their schemas, so the filter may test only headers until it is promoted";
+            return Some(why.to_owned());
         }
         let (principal, address) = view.creator.as_ref()?;
         let client = Client {

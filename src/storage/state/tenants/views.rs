@@ -23,6 +23,8 @@ pub struct View {
     pub filter: String,
     /// Whether the filter treats all records of a key alike.
     pub is_by_key: bool,
+    /// Whether the filter tests keys or values, which a schema may have to decode.
+    pub decodes: bool,
     /// Whether its tenant has yet to accept it. Until then it has no name there.
     pub is_offered: bool,
     /// The principal who needs Read on the source, and its address. `None` for a super user.
@@ -36,7 +38,15 @@ impl View {
         [&self.name, &self.source_name, &self.filter]
             .into_iter()
             .for_each(|it| out.text(it));
-        out.raw(&[self.is_by_key, self.is_offered, self.creator.is_some()].map(u8::from));
+        out.raw(
+            &[
+                self.is_by_key,
+                self.decodes,
+                self.is_offered,
+                self.creator.is_some(),
+            ]
+            .map(u8::from),
+        );
         if let Some((principal, address)) = &self.creator {
             out.text(principal);
             out.text(&address.to_string());
@@ -51,6 +61,7 @@ impl View {
             source_name: from.text("source")?.to_owned(),
             filter: from.text("filter")?.to_owned(),
             is_by_key: from.u8("key filter flag")? != 0,
+            decodes: from.u8("decoding flag")? != 0,
             is_offered: from.u8("offer flag")? != 0,
             creator: None,
         };

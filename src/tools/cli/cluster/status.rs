@@ -117,7 +117,11 @@ async fn count_internal(client: &mut Client) -> (usize, usize) {
         .metadata(Some(&names), false)
         .await
         .map(|it| it.topics);
-    let counts = topics.iter().flatten().map(|it| it.partitions.len());
+    let counts = topics
+        .iter()
+        .flatten()
+        .filter(|it| it.is_internal)
+        .map(|it| it.partitions.len());
     (
         counts.clone().filter(|count| *count > 0).count(),
         counts.sum(),

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_admin_client::tenants::{self, Tenant};
 use ottla_admin_client::{quotas, rules, users};
+use ottla_base::namespace::DEFAULT_TENANT;
 use ottla_client::{Client, ClientError, Connection, Login};
 use ottla_config::Mechanism;
 use ottla_protocol::messages::SaslHandshakeRequest;
@@ -24,15 +26,21 @@ pub(super) async fn plan_users(
     let present = users::describe(client, None).await?;
     let present = BTreeSet::from_iter(present.iter().map(|it| it.user.to_string()));
     let mechanisms = Box::pin(password_mechanisms(client)).await?;
+    let tenant = own_tenant(client).await?;
+    let login = |name: &str| {
+        tenant
+            .as_ref()
+            .map_or(name.to_owned(), |it| format!("{name}@{}", it.name))
+    };
     for (name, password) in wanted {
         let (verb, detail) = match present.contains(name) {
-            false if name == ADMIN => {
+            false if name == ADMIN && tenant.is_none() => {
                 let why = "its password belongs in the brokers' security.admin_password";
                 plan.refuse(&format!("user {name}"), why.to_owned());
                 continue;
             }
             false => (Verb::Create, ""),
-            true => match Box::pin(accepts(client, &mechanisms, name, password)).await? {
+            true => match Box::pin(accepts(client, &mechanisms, &login(name), password)).await? {
                 Some(true) => continue,
                 Some(false) => (Verb::Change, "password"),
                 None => (
@@ -44,10 +52,11 @@ pub(super) async fn plan_users(
         let action = Action::SetPassword(name.clone(), password.clone());
         plan.add(verb, &format!("user {name}"), detail.to_owned(), action);
     }
-    for name in present
-        .iter()
-        .filter(|it| prunes && !wanted.contains_key(*it))
-    {
+    // Only the operator could let a tenant's admin back in.
+    let is_kept = |name: &String| {
+        wanted.contains_key(name) || tenant.as_ref().is_some_and(|it| it.admins.contains(name))
+    };
+    for name in present.iter().filter(|it| prunes && !is_kept(it)) {
         plan.losses
             .push(format!("delete user {name}, which locks out its clients"));
         plan.add(
@@ -193,4 +202,13 @@ pub(super) async fn plan_quotas(
         );
     }
     Ok(())
+}
+
+/// Returns the client's tenant, unless that is the default one.
+async fn own_tenant(client: &mut Client) -> Result<Option<Tenant>, ClientError> {
+    match tenants::own(client).await {
+        Ok(name) if name != DEFAULT_TENANT => Ok(tenants::list(client).await?.pop()),
+        Ok(_) | Err(ClientError::Version { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
 }

@@ -2,6 +2,8 @@
 
 use ottla_admin_client::consent::Consent;
 use ottla_admin_client::links::{Action, Outcome, counted_offsets};
+use ottla_admin_client::tenants;
+use ottla_base::namespace::DEFAULT_TENANT;
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::value;
 
@@ -72,18 +74,21 @@ pub(super) async fn resync(
     let (consent, action) = (consent.with_apply(*apply), Action::Resync(topics.clone()));
     let mut client = consent.connect(&target.connect).await?;
     target.change(&mut client, action.clone(), true).await?;
-    let mirrors = target
-        .status(&mut client)
-        .await?
-        .mirrors
-        .into_iter()
-        .filter(|it| topics.contains(&it.topic));
+    let (link, views) = (
+        target.status(&mut client).await?,
+        tenants::views(&mut client).await?,
+    );
+    let tenant = link.settings.tenant.as_deref().unwrap_or(DEFAULT_TENANT);
+    let mirrors = link.mirrors.iter().filter(|it| topics.contains(&it.topic));
     let effects = mirrors.map(|it| {
         format!(
             "delete mirror {} with its {}, including any records that the source no longer has, and the offsets that groups have committed for it here",
             it.topic, counted_offsets(it.progress.mirrored_offsets)
         )
     });
+    let effects = effects.chain(tenants::effects_on_views(&views, tenant, |name| {
+        topics.iter().any(|it| it == name)
+    }));
     let reviewed = consent.review_effects(&mut client, effects).await?;
     if consent.dry_run {
         return reviewed.finish_dry_run(target.format, false);

@@ -117,7 +117,6 @@ impl Fetch {
                         from: offset,
                         scanned_max: limit.bytes,
                         kept_max: bytes,
-                        has_markers: self.read_committed,
                     };
                     read = Box::pin(scan::filter(&self.call.context, view, fetched, wanted)).await;
                     // Waiting for more would repeat the scan.

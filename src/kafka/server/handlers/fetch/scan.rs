@@ -40,8 +40,6 @@ pub(super) struct Wanted {
     pub(super) scanned_max: usize,
     /// The limit on the bytes of the response.
     pub(super) kept_max: usize,
-    /// Whether the client needs the transaction markers.
-    pub(super) has_markers: bool,
 }
 
 #[derive(Default)]
@@ -151,7 +149,8 @@ fn scan(
             let batch = rest.split_to(header.size_bytes());
             let shown = if header.is_control() {
                 scanned.bytes += batch.len();
-                wanted.has_markers.then_some((header, batch))
+                // A link copies them, although it reads uncommitted records.
+                Some((header, batch))
             } else {
                 kept.clear();
                 filter_batch(

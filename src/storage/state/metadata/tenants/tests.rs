@@ -94,6 +94,7 @@ fn shared() -> ClusterMetadata {
         source_name: stored("shop", "a_b"),
         filter: "n>1".into(),
         is_by_key: false,
+        decodes: true,
         is_offered: false,
         creator: None,
     };
