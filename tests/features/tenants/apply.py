@@ -18,6 +18,10 @@ def section(admin: User, limits: str = "") -> str:
     return f'[tenants.{admin.tenant}]\n{limits}\nadmins.{name}.password = "file:{admin.login.password_file}"\n'
 
 
+def user_section(user: User) -> str:
+    return f'[users.{user.login.user.split("@")[0]}]\npassword = "file:{user.login.password_file}"\n'
+
+
 class Apply:
     def __init__(self, testbed: Testbed) -> None:
         self.site = Site(testbed, "site", 1)
@@ -63,11 +67,27 @@ class Apply:
         self.apply(section(self.acme, 'partitions = "unlimited"'), code=1, user=self.acme)
         expect("the limit", self.site.tenants()["acme"]["limits"]["partitions"], 10)
 
+    def passwords(self) -> None:
+        """The default tenant has a user of the same name, which already has the new password."""
+        old, namesake = self.acme.create_user("billing"), self.operator.create_user("billing")
+        new = self.acme.new_user("billing", "acme")
+        new.login.password_file.write_text(namesake.login.password)
+        self.apply(user_section(old), "--dry-run", user=self.acme)
+        expect_in(self.apply(user_section(new), user=self.acme), "~ user billing")
+        expect("whether the passwords work", (old.signs_in(), new.signs_in()), (False, True))
+
+    def prune_users(self) -> None:
+        """A tenant's admins are kept, and `admin` is an ordinary name there."""
+        self.globex.create_user("unlisted")
+        text = user_section(self.globex.new_user("admin", "globex"))
+        self.apply(text, "--prune", "users", user=self.globex)
+        expect("the users", self.globex.names("user"), ["admin", "ann"])
+
     def refusals(self) -> None:
         changed = self.whole.replace("region=eu", "region=asia").replace("partitions = 10", "partitions = 20")
         expect_in(self.apply(changed, code=1), "! view orders-eu")
         expect("the limit after a refused plan", self.site.tenants()["acme"]["limits"]["partitions"], 10)
-        expect_in(self.apply(section(self.acme, "storge = 1"), code=2), "storge")
+        expect_in(self.apply(section(self.acme, "shoe_size = 1"), code=2), "shoe_size")
         self.apply(ORDERS, "--prune", "tenants", code=2)
 
     def change(self) -> None:
@@ -99,4 +119,4 @@ class Apply:
 def run(testbed: Testbed) -> None:
     it = Apply(testbed)
     if testbed.steps(it.create):
-        testbed.each(it.again, it.within_a_tenant, it.refusals, it.change, it.prune)
+        testbed.each(it.again, it.within_a_tenant, it.passwords, it.prune_users, it.refusals, it.change, it.prune)

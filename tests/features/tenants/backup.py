@@ -19,11 +19,30 @@ class Backup:
     def settings(site: Site) -> dict[str, tuple]:
         return {name: (it["namespace"], it["admins"], it["limits"]) for name, it in site.tenants().items()}
 
-    def back_up(self) -> None:
+    def start(self) -> None:
         self.old.start()
+
+    def deletion_uploads_first(self) -> None:
+        operator, admin = self.old.operator, self.old.tenant("brief")
+        admin.ottla("topic", "create", "orders", "--partitions", "1", "--config", "remote.storage.enable=true")
+        admin.write("orders", ["uploaded"])
+        operator.ottla("cluster", "backup")
+        admin.write("orders", ["pending"])
+        stored = self.old.tenants()["brief"]["namespace"] + "orders"
+        operator.ottla("tenant", "delete", "brief")
+        operator.ottla("cluster", "restore", "--topic", stored, "--deleted", "--as", "undone")
+        records = operator.read("undone")
+        operator.ottla("topic", "delete", "undone")
+        expect("the restored records", records, ["uploaded", "pending"])
+
+    def back_up(self) -> None:
         operator = self.old.operator
         admins = [operator, *(self.old.tenant(it, "--storage", "1GiB") for it in TENANTS)]
         self.contents = [Contents(it, "--config", "remote.storage.enable=true") for it in admins]
+        self.readers = admins[:2]
+        for reader in self.readers:
+            reader.read("orders-eu", "--group", reader.mark)
+        self.view_offsets = [it.offsets(it.mark)["orders-eu"] for it in self.readers]
         self.deleted = self.old.tenant("gone")
         self.deleted.ottla("topic", "create", "orders", "--config", "remote.storage.enable=true")
         self.deleted.write("orders", [self.deleted.mark])
@@ -47,6 +66,9 @@ class Backup:
     def contents_are_back(self) -> None:
         for contents in self.contents:
             contents.check()
+
+    def view_offsets_are_back(self) -> None:
+        expect("the offsets", [it.offsets(it.mark).get("orders-eu") for it in self.readers], self.view_offsets)
 
     def tenants_continue(self) -> None:
         for contents in self.contents:
@@ -75,6 +97,14 @@ class Backup:
         admin.ottla(*command, "orders")
         expect("the copy", admin.read("copy"), [*globex.values, f"{admin.mark}-late"])
 
+    def full_tenant_copies_nothing(self) -> None:
+        admin, command = self.contents[1].admin, ("cluster", "restore", "--topic", "orders", "--as", "excess")
+        self.new.operator.ottla("tenant", "alter", "acme", "--storage", "1")
+        wait("a write above the limit", lambda: admin.attempt("produce", "orders", stdin="x\n").returncode, 1)
+        expect_in(admin.ottla(*command, code=1), "Tenant acme is limited to", "--storage")
+        self.new.operator.ottla("tenant", "alter", "acme", "--storage", "1GiB")
+        admin.ottla(*command)
+
     def successor_restores_nothing(self) -> None:
         admin = self.new.tenant("gone")
         for options in (("--as", "copy"), ("--deleted",)):
@@ -85,6 +115,9 @@ class Backup:
 
 def run(testbed: Testbed) -> None:
     it = Backup(testbed)
+    if not testbed.steps(it.start):
+        return
+    testbed.steps(it.deletion_uploads_first)
     if testbed.steps(it.back_up, it.restore):
-        testbed.each(it.contents_are_back, it.tenants_continue, it.copy_a_topic)
-        testbed.each(it.tenant_copies_a_topic, it.successor_restores_nothing)
+        testbed.each(it.contents_are_back, it.view_offsets_are_back, it.tenants_continue, it.copy_a_topic)
+        testbed.each(it.tenant_copies_a_topic, it.successor_restores_nothing, it.full_tenant_copies_nothing)

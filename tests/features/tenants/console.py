@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 from harness.brokers import ROOT
 from harness.table import expect
 
-from .users import Response, User, expect_in, wait
+from .users import Response, User, expect_in, expect_no, wait
 
 QUERY = {"topic": "orders", "group": "billing", "partition": "0", "offset": "0", "broker": "1", "to": "start"}
 QUERY |= {"subject": "items-value", "old": "1", "new": "1"}
@@ -61,6 +61,7 @@ def crawl(admin: User) -> None:
 
     for path in ("/topics", "/groups", "/schemas", "/users", "/acls", "/messages?topic=orders"):
         expect_in(visitor.get(path).text, admin.mark)
+    expect_no("without a leader", "the list of healthy topics and views", visitor.get("/topics").text)
     expect("the status of the overview", visitor.get("/").status, 200)
     visitor.post("/topics", "/produce", topic=admin.mark, partition="0", value="from the console")
     wait("the records", lambda: admin.read(admin.mark), [admin.mark, "from the console"])

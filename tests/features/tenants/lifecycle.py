@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 from harness import releases
 from harness.routes import Routes
 from harness.table import expect
 from harness.wire import Wire
 
-from . import tokens
+from . import console, tokens
 from .contents import Contents
 from .testbed import Site, Testbed
 from .users import PATIENCE_SECONDS, TENANTS, expect_in, wait
@@ -64,9 +65,13 @@ class Lifecycle:
         def leaderless() -> str:
             return str(json.loads(self.operator.attempt("cluster", "status", "--format", "json").stdout)["leaderless"])
 
+        others = {number: it for number, it in self.site.brokers.items() if number != host}
+        visitor = console.Visitor(replace(self.operator, brokers=others))
         self.site.brokers[host].kill()
         try:
             wait("whether the status names the partition", lambda: stored in leaderless(), True)
+            for path in ("/", "/partitions"):
+                wait(f"whether the console names it at {path}", lambda it=path: stored in visitor.get(it).text, True)
         finally:
             self.site.brokers[host].start()
         self.site.wait_healthy()

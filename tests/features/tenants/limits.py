@@ -217,6 +217,16 @@ class Limits:
             self.alter(admin, "--connections", "3")
             wait("the refusal after a raise", refusal, "")
 
+    def no_connections(self) -> None:
+        """The registry counts no connections, but a limit of 0 applies to it."""
+        admin = self.site.tenant("locked")
+        self.alter(admin, "--connections", "0")
+        admin.wait_known(False)
+        for request in (("GET /subjects",), ("POST /subjects/one/versions", {"schema": schema("one")})):
+            expect(f"the status of {request[0]}", admin.http("registry", *request).status, 401)
+        self.alter(admin, "--connections", "10")
+        wait("the status after a raise", lambda: admin.http("registry", "GET /subjects").status, 200)
+
     def throttles(self, admin: User, limit: str, throttle: Callable[[User], int]) -> None:
         wait(f"whether {limit} throttles", lambda: throttle(admin) > 0, True)
         expect("the throttle time of another tenant", throttle(self.neighbor), 0)
@@ -248,4 +258,4 @@ def run(testbed: Testbed) -> None:
     it = Limits(testbed)
     if testbed.steps(it.start):
         testbed.each(it.partitions, it.storage, it.groups, it.transactional_ids, it.schemas, it.connections)
-        testbed.each(it.responses_without_messages, it.byte_rates, it.request_time)
+        testbed.each(it.no_connections, it.responses_without_messages, it.byte_rates, it.request_time)

@@ -12,6 +12,8 @@ from .contents import schema
 from .testbed import Site, Testbed
 from .users import PATIENCE_SECONDS, TENANTS, User, expect_in, wait
 
+EVERY_VALUE = "@value!=hidden"
+
 
 def producer_ids(user: User) -> list[int]:
     with Routes(user.bootstrap, PATIENCE_SECONDS, user.login) as routes:
@@ -25,6 +27,7 @@ class Move:
         self.name, self.source, self.mark = name, Site(testbed, name, 1), f"mark-of-{name}"
         self.number = 1 + TENANTS.index(name)
         self.values: list[str] = []
+        self.topics = [self.mark, "orders", "orders-kept"]
         self.admin: User
 
     def write(self, user: User, phase: str) -> None:
@@ -48,6 +51,7 @@ class Move:
         self.source.start()
         user = self.source.operator
         user.ottla("topic", "create", "orders", self.mark, "--partitions", "1")
+        user.ottla("view", "create", "orders-kept", "--from", "orders", "--filter", EVERY_VALUE)
         self.write(user, "before")
         offsets = {"offsets": [{"topic": "orders", "partition": 0, "offset": self.number}]}
         user.http("gateway", "PUT /v1/groups/billing/offsets", offsets).json()
@@ -66,7 +70,7 @@ class Move:
 
     def check(self) -> None:
         admin = self.admin
-        wait("the topics", lambda: admin.names("topic"), [self.mark, "orders"])
+        wait("the topics", lambda: admin.names("topic"), sorted(self.topics))
         wait("the records", lambda: admin.read("orders"), self.values)
         wait("the offsets", lambda: admin.offsets("billing"), {"orders": self.number})
         wait("the first schema", lambda: self.mark in admin.http("registry", "GET /schemas/ids/1").text, True)
@@ -139,6 +143,45 @@ class Links:
             is_explained = done.returncode == 1 and f"tenant {move.name}" in done.stderr
             assert done.returncode == 0 or is_explained, done.stderr + done.stdout
 
+    def mirror_of_a_view(self) -> None:
+        """Without the transaction markers, a reader of committed records would stop at the first transaction."""
+        for move in self.moves:
+            wait("the committed records", lambda it=move: it.admin.read("orders-kept"), move.values)
+
+    def view_of_a_mirror(self) -> None:
+        """Records can arrive before their schemas, so only headers can be tested while schemas are synced."""
+        move, create = self.moves[1], ("view", "create", "--from", "orders", "--filter")
+        admin, sync = move.admin, ("link", "alter", "from-globex", "--sync-schemas")
+        admin.ottla(*create, "@header.region=eu", "by-header")
+        move.topics.append("by-header")
+        for condition in ("@key.id=1", EVERY_VALUE):
+            expect_in(admin.ottla(*create, condition, "refused", code=1), "is a mirror")
+        self.operator.ottla(*sync, "false")
+        wait("the exit code without the sync", lambda: admin.attempt(*create, EVERY_VALUE, "by-value").returncode, 0)
+        move.topics.append("by-value")
+        self.operator.ottla(*sync, "true")
+        states = {it["name"]: it["state"] for it in admin.json("view", "list")["views"]}
+        expect("the views", states, {"by-header": "active", "by-value": "disabled"})
+        expect_in(admin.ottla("consume", "by-value", "--exit-at-end", code=1), "TOPIC_AUTHORIZATION_FAILED")
+
+    def resync_names_views(self) -> None:
+        """Both links have a mirror of this name, and only one of them has views."""
+        for move in self.moves:
+            done = self.operator.attempt("link", "resync", f"from-{move.name}", "--topics", "orders", "--dry-run")
+            preview = done.stdout + done.stderr
+            expect_in(preview, "delete mirror orders")
+            is_named = "disable view by-header of tenant globex for good" in preview
+            expect(f"whether the preview for {move.name} names the view", is_named, move.name == "globex")
+
+    def rollback(self) -> None:
+        move = self.moves[0]
+        chosen = ("from-acme", "--topics", move.mark, "--apply")
+        self.operator.ottla("link", "promote", *chosen)
+        profile = str(self.profiles / "from-acme.properties")
+        self.operator.ottla("link", "rollback", *chosen, "--source-profile", profile)
+        move.source.operator.write(move.mark, ["again"])
+        wait("the mirrored records", lambda: move.admin.read(move.mark), ["again"])
+
     def promote(self) -> None:
         def promote(move: Move) -> None:
             self.operator.ottla("link", "promote", f"from-{move.name}", "--all", "--apply", "--restart-producers")
@@ -154,6 +197,10 @@ class Links:
             second = {"schema": schema(f"{move.mark}-second")}
             assert move.admin.http("registry", "POST /subjects/other/versions", second).json()["id"] > 1
 
+    def promotion_enables_views(self) -> None:
+        move = self.moves[1]
+        wait("the view's records", lambda: move.admin.read("by-value"), move.values)
+
     def delete(self) -> None:
         for move in self.moves:
             self.operator.ottla("link", "delete", f"from-{move.name}")
@@ -165,4 +212,6 @@ def run(testbed: Testbed) -> None:
     it = Links(testbed)
     if testbed.steps(it.start, it.mirror):
         testbed.each(it.default_tenant_is_untouched, it.while_mirroring, it.verify)
-        testbed.steps(it.promote, it.delete)
+        testbed.each(it.mirror_of_a_view, it.view_of_a_mirror, it.resync_names_views, it.rollback)
+        if testbed.steps(it.promote):
+            testbed.each(it.promotion_enables_views, it.delete)

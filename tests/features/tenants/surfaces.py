@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import select
 import socket
 import subprocess
@@ -114,6 +115,11 @@ class Surfaces:
             ids = sorted(it["transactional_id"] for it in admin.json("txn", "list")["transactions"])
             expect("the transactional ids", ids, ["checkout", admin.mark])
             expect("the status of their page", console.Visitor(admin).get("/transactions").status, 200)
+
+    def status_counts(self) -> None:
+        """The transactions have created an internal topic, which is not among a tenant's topics."""
+        counts = re.findall(r"^(?:Topics|Partitions) +(.*)", self.tenants[0].ottla("cluster", "status"), re.MULTILINE)
+        expect("the topics and partitions", counts, ["2", "2"])
 
     def open_transactions_do_not_hang(self) -> None:
         admin = self.tenants[0]
@@ -309,5 +315,5 @@ def run(testbed: Testbed) -> None:
     it = Surfaces(testbed)
     if testbed.steps(it.start, it.plant):
         testbed.each(it.own_contents, it.transactions, it.leaks_are_noticed, it.passwords, it.delegation_tokens)
-        testbed.each(it.open_transactions_do_not_hang, it.gateway, it.registry)
+        testbed.each(it.status_counts, it.open_transactions_do_not_hang, it.gateway, it.registry)
         testbed.each(it.queues, it.tables, it.reports, it.console, it.metrics, it.operator_commands)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import struct
 from collections.abc import Iterator
@@ -191,6 +192,71 @@ def deleted_source(testbed: Testbed) -> None:
     expect_same("the new view", acme.read("eu"), in_eu(records))
 
 
+def delete_offsets(testbed: Testbed) -> None:
+    shop, _ = orders(testbed)
+    shop.ottla("view", "create", "eu", "--from", "orders", "--filter", EU)
+    for topic in "eu", "orders":
+        shop.ottla("consume", topic, "--group", "billing", "--exit-at-end")
+    shop.ottla("group", "delete-offsets", "billing", "--topics", "eu")
+    offsets = json.loads(shop.ottla("group", "lag", "billing", "--format", "json"))["offsets"]
+    expect("the topics with offsets", [it["topic"] for it in offsets], ["orders"])
+
+
+def reused_name(testbed: Testbed) -> None:
+    """A view replaces a topic with a higher leader epoch and another leader, under a running consumer."""
+    shop, records = orders(testbed)
+    shop.create_topic("eu")
+    namespace = json.loads(shop.ottla("tenant", "describe", shop.tenant, "--format", "json"))["namespace"]
+    Writer(shop, "eu").write(["us"])
+    with shop.routes() as routes:
+        leader = routes.view("orders").leaders()[0]
+    for step in 1, 2, 1, 2:
+        other = (leader + step - 1) % 3 + 1
+        testbed.operator.ottla("partition", "move-leader", f"{namespace}eu", "0", "--to", str(other))
+    got = set()
+
+    def offsets() -> list[int]:
+        # The consumer may report that the name is unknown for a moment.
+        got.update(it.offset() for it in consumer.consume(100, 0.05) if not it.error())
+        return sorted(got)
+
+    with closing(shop.consumer(auto_offset_reset="earliest", topic_metadata_refresh_interval_ms=500)) as consumer:
+        consumer.subscribe(["eu"])
+        wait_for("the topic's offsets", offsets, [0])
+        got.clear()
+        shop.ottla("topic", "delete", "eu")
+        shop.ottla("view", "create", "eu", "--from", "orders", "--filter", EU)
+        wait_for("the view's offsets", offsets, [it.offset for it in in_eu(records)])
+
+
+def one_session(testbed: Testbed) -> None:
+    """A fetch session has a source and two of its views, all at their end. A write must reach each of them."""
+    shop, records = orders(testbed)
+    topics, epochs, changed = ["all", "eu", "orders"], itertools.count(), set()
+    shop.ottla("view", "create", "all", "--from", "orders")
+    shop.ottla("view", "create", "eu", "--from", "orders", "--filter", EU)
+    for topic in topics:
+        wait_for(f"the end of {topic}", lambda it=topic: shop.end(it), len(records))
+
+    def fetch(session: int, added: list[str]) -> tuple[int, list[str]]:
+        """Returns the session's id, and the topics that its responses have had since `changed` was cleared."""
+        limits = struct.pack(">iiiibiii", -1, 100, 1, 8 << 20, 0, session, next(epochs), len(added))
+        where = b"".join(string(it) + struct.pack(">iiqqi", 1, 0, len(records), -1, 1 << 20) for it in added)
+        response = wire.request(FETCH, 8, limits + where + struct.pack(">i", 0))
+        _, code, session = response.take("ihi")
+        expect("the session's error", code, 0)
+        changed.update(it for it in topics if string(it) + struct.pack(">iih", 1, 0, 0) in response.data)
+        return session, sorted(changed)
+
+    with shop.routes() as routes:
+        wire = routes.to(routes.leader("orders", 0))
+        session, _ = fetch(0, topics)
+        fetch(session, [])
+        changed.clear()
+        Writer(shop, "orders").write(MIXED)
+        wait_for("the topics with new records", lambda: fetch(session, [])[1], topics)
+
+
 def quotas(testbed: Testbed) -> None:
     """The responses are far smaller than the quotas, and the scans far larger."""
     shop = testbed.tenant("shop")
@@ -248,8 +314,10 @@ def leader_change(testbed: Testbed) -> None:
     writer, got = Writer(shop, "orders"), []
 
     def leader() -> int | None:
-        with acme.routes() as routes:
-            return routes.view("eu").leaders().get(0)
+        # A view has no leader epoch, so only its source shows whether the leader is elected.
+        with shop.routes() as source, acme.routes() as view:
+            elected = source.view("orders").leaders().get(0)
+            return elected if view.view("eu").targets().get(0) == elected else None
 
     with closing(acme.consumer(auto_offset_reset="error")) as consumer:
         consumer.assign([TopicPartition("eu", 0, 0)])
