@@ -50,7 +50,8 @@ const REJECTION_LINGER: Duration = Duration::from_millis(100);
 pub(super) struct AdmittedConnection {
     pub(super) connection: Connection,
     pub(super) session: Arc<Session>,
-    pub(super) sign_in: SaslState,
+    /// Boxed, because the futures that serve a connection would each hold a copy.
+    pub(super) sign_in: Box<SaslState>,
 }
 
 /// Counts a connection as unauthenticated until dropped. A listener's unauthenticated connections
@@ -141,7 +142,7 @@ async fn identify(
     let anonymous = AdmittedConnection {
         connection,
         session,
-        sign_in: SaslState::default(),
+        sign_in: Box::default(),
     };
     if anonymous.session.listener.config.protocol == Protocol::Plaintext {
         return Ok(Some(anonymous));

@@ -6,7 +6,6 @@ use ottla_config::{ClientCertificates, Listener, Protocol};
 use ottla_net::{BoxFuture, Connection};
 
 use crate::admission::AdmittedConnection;
-use crate::authentication::SaslState;
 use crate::connection;
 use crate::context::Context;
 use crate::listener::{OpenListener, TUNNEL};
@@ -35,7 +34,7 @@ pub fn serve(context: Arc<Context>, connection: Connection) -> BoxFuture<'static
         let admitted = AdmittedConnection {
             connection,
             session: Session::new(Arc::new(listener), principal, None),
-            sign_in: SaslState::default(),
+            sign_in: Box::default(),
         };
         // The connection ends with the inter-broker port.
         if let Err(error) = connection::serve(context, admitted, &ShutdownSignal::default()).await {

@@ -138,12 +138,24 @@ impl Replica {
         now: Instant,
         subscriber: Option<(&Arc<watermarks::ReadyList>, usize)>,
     ) -> Watermarks {
+        self.watermarks_as(0, now, subscriber)
+    }
+
+    /// Like [`Replica::watermarks_at`]. A list that reads this replica under several names gives each an `alias`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn watermarks_as(
+        &self,
+        alias: usize,
+        now: Instant,
+        subscriber: Option<(&Arc<watermarks::ReadyList>, usize)>,
+    ) -> Watermarks {
         let published = &self.published;
         // Check the lease first, so that the watermarks read afterward include everything committed
         // while the lease was valid.
         let serving = published.node.serving_cached(&published.lease, now);
         let mut marks = match subscriber {
-            Some((list, token)) => published.marks.subscribe_once(list, token),
+            Some((list, token)) => published.marks.subscribe_once_as(alias, list, token),
             None => published.marks.get(),
         };
         if self.flusher.is_dead() || serving != marks.term {

@@ -80,12 +80,12 @@ struct State {
     marks: Watermarks,
     subscribers: Vec<(Weak<ReadyList>, usize)>,
     /// The subscribers that are only notified of the next change.
-    one_time: Vec<(Weak<ReadyList>, usize)>,
+    one_time: Vec<(Weak<ReadyList>, usize, usize)>,
 }
 
 impl State {
     fn notify(&mut self) {
-        for (list, token) in self.one_time.drain(..) {
+        for (list, token, _) in self.one_time.drain(..) {
             if let Some(list) = list.upgrade() {
                 list.push(token);
             }
@@ -94,13 +94,14 @@ impl State {
             .retain(|(list, token)| list.upgrade().map(|list| list.push(*token)).is_some());
     }
 
-    /// Removes the one-time subscriptions of dropped lists, and all but the latest one of each list.
+    /// Removes the one-time subscriptions of dropped lists, and all but the latest one of each list and alias.
     /// Leaves at least half of the capacity free, so that the cost per subscription is constant.
     fn prune_one_time(&mut self) {
         let mut seen = BTreeSet::new();
         self.one_time.reverse();
-        self.one_time
-            .retain(|(list, _)| list.strong_count() > 0 && seen.insert(list.as_ptr()));
+        self.one_time.retain(|(list, _, alias)| {
+            list.strong_count() > 0 && seen.insert((list.as_ptr(), *alias))
+        });
         self.one_time.reverse();
         self.one_time.reserve(self.one_time.len());
     }
@@ -167,14 +168,24 @@ impl PublishedWatermarks {
     /// it may also be notified under its earlier token.
     #[must_use]
     pub fn subscribe_once(&self, list: &Arc<ReadyList>, token: usize) -> Watermarks {
+        self.subscribe_once_as(0, list, token)
+    }
+
+    /// One list can follow a partition under several names, such as those of views. Each needs its own `alias`.
+    pub(crate) fn subscribe_once_as(
+        &self,
+        alias: usize,
+        list: &Arc<ReadyList>,
+        token: usize,
+    ) -> Watermarks {
         let mut state = self.lock();
-        state
-            .one_time
-            .pop_if(|(last, _)| last.strong_count() == 0 || last.as_ptr() == Arc::as_ptr(list));
+        state.one_time.pop_if(|it| {
+            it.0.strong_count() == 0 || (it.0.as_ptr(), it.2) == (Arc::as_ptr(list), alias)
+        });
         if state.one_time.len() == state.one_time.capacity() {
             state.prune_one_time();
         }
-        state.one_time.push((Arc::downgrade(list), token));
+        state.one_time.push((Arc::downgrade(list), token, alias));
         state.marks
     }
 }

@@ -27,7 +27,7 @@ class Move:
         self.name, self.source, self.mark = name, Site(testbed, name, 1), f"mark-of-{name}"
         self.number = 1 + TENANTS.index(name)
         self.values: list[str] = []
-        self.topics = [self.mark, "orders", "orders-kept"]
+        self.topics = [self.mark, "orders"]
         self.admin: User
 
     def write(self, user: User, phase: str) -> None:
@@ -51,7 +51,6 @@ class Move:
         self.source.start()
         user = self.source.operator
         user.ottla("topic", "create", "orders", self.mark, "--partitions", "1")
-        user.ottla("view", "create", "orders-kept", "--from", "orders", "--filter", EVERY_VALUE)
         self.write(user, "before")
         offsets = {"offsets": [{"topic": "orders", "partition": 0, "offset": self.number}]}
         user.http("gateway", "PUT /v1/groups/billing/offsets", offsets).json()
@@ -143,10 +142,16 @@ class Links:
             is_explained = done.returncode == 1 and f"tenant {move.name}" in done.stderr
             assert done.returncode == 0 or is_explained, done.stderr + done.stdout
 
-    def mirror_of_a_view(self) -> None:
-        """Without the transaction markers, a reader of committed records would stop at the first transaction."""
-        for move in self.moves:
-            wait("the committed records", lambda it=move: it.admin.read("orders-kept"), move.values)
+    def view_at_the_source(self) -> None:
+        source = self.moves[0].source.operator
+        source.ottla("view", "create", "orders-kept", "--from", "orders", "--filter", EVERY_VALUE)
+
+        def is_reported() -> bool:
+            return "orders-kept is a view" in self.operator.attempt("link", "describe", "from-acme").stdout
+
+        wait("the link's problem", is_reported, True)
+        assert "orders-kept" not in self.moves[0].admin.ottla("topic", "list")
+        source.ottla("view", "delete", "orders-kept")
 
     def view_of_a_mirror(self) -> None:
         """Records can arrive before their schemas, so only headers can be tested while schemas are synced."""
@@ -174,13 +179,9 @@ class Links:
             expect(f"whether the preview for {move.name} names the view", is_named, move.name == "globex")
 
     def rollback(self) -> None:
-        move = self.moves[0]
-        chosen = ("from-acme", "--topics", move.mark, "--apply")
-        self.operator.ottla("link", "promote", *chosen)
         profile = str(self.profiles / "from-acme.properties")
-        self.operator.ottla("link", "rollback", *chosen, "--source-profile", profile)
-        move.source.operator.write(move.mark, ["again"])
-        wait("the mirrored records", lambda: move.admin.read(move.mark), ["again"])
+        refusal = self.operator.ottla("link", "rollback", "from-acme", "--all", "--source-profile", profile, code=1)
+        expect_in(refusal, "cannot be rolled back")
 
     def promote(self) -> None:
         def promote(move: Move) -> None:
@@ -212,6 +213,6 @@ def run(testbed: Testbed) -> None:
     it = Links(testbed)
     if testbed.steps(it.start, it.mirror):
         testbed.each(it.default_tenant_is_untouched, it.while_mirroring, it.verify)
-        testbed.each(it.mirror_of_a_view, it.view_of_a_mirror, it.resync_names_views, it.rollback)
+        testbed.each(it.view_at_the_source, it.view_of_a_mirror, it.resync_names_views, it.rollback)
         if testbed.steps(it.promote):
             testbed.each(it.promotion_enables_views, it.delete)

@@ -7,6 +7,7 @@ use ottla_archiver::restore_request::{ClusterRestore, RestoreOptions, restore_cl
 use ottla_archiver::topic_copy::{CopyRequest, copy_topic, find_source};
 use ottla_archiver::{ArchiveError, BlockedPartition, StoreError, check_owner};
 use ottla_base::ids::{PartitionId, PartitionIndex, Timestamp};
+use ottla_base::namespace::namespace_of;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::admin::{
     OverdueUpload, PartitionRestore, StorageResult, restore_state, storage_action,
@@ -240,8 +241,12 @@ async fn copy(call: &Call, request: &OttlaStorageRequest) -> Outcome {
         }
         (true, false) => format!("{name} has the configs of {source}, but no retention by time"),
     };
+    let mut notes = vec![note.into()];
+    if namespace_of(source) != namespace_of(name) {
+        notes.push("warning: the records keep the schema ids of their former tenant, which mean other schemas in this one; import its schemas with the same ids before anything decodes them".into());
+    }
     Ok(OttlaStorageResponse {
-        notes: vec![note.into()],
+        notes,
         problems: Vec::from_iter(found.damage.map(Text::from)),
         ..Default::default()
     })

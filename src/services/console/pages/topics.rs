@@ -58,12 +58,13 @@ impl Row {
         self.activity = activity;
     }
 
-    fn set_metadata(&mut self, topic: &MetadataResponseTopic) {
+    /// A provisional leader has no epoch, but neither has the leader of a view.
+    fn set_metadata(&mut self, topic: &MetadataResponseTopic, is_view: bool) {
         let partitions = || topic.partitions.iter();
         self.partitions = Some(topic.partitions.len());
         self.replicas = partitions().next().map(|it| it.replica_nodes.len());
         self.leaderless = partitions()
-            .filter(|it| it.leader_id < 0 || it.leader_epoch < 0)
+            .filter(|it| it.leader_id < 0 || (it.leader_epoch < 0 && !is_view))
             .count();
         self.under_replicated = partitions()
             .filter(|it| it.isr_nodes.len() < it.replica_nodes.len())
@@ -218,10 +219,20 @@ async fn add_metadata(
 ) -> Result<Vec<MetadataResponseTopic>, ClientError> {
     let names = requested_names(rows);
     let topics = client.metadata(names.as_deref(), false).await?.topics;
+    let views = match topics
+        .iter()
+        .flat_map(|it| &it.partitions)
+        .any(|it| it.leader_id >= 0 && it.leader_epoch < 0)
+    {
+        true => ottla_admin_client::tenants::own_views(client)
+            .await
+            .unwrap_or_default(),
+        false => Vec::new(),
+    };
     let by_name: BTreeMap<&str, _> = topics.iter().map(|it| (name_of(it), it)).collect();
     for row in rows {
         if let Some(topic) = by_name.get(row.name.as_str()) {
-            row.set_metadata(topic);
+            row.set_metadata(topic, views.iter().any(|it| it == row.name.as_str()));
         }
     }
     Ok(topics)

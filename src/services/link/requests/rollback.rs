@@ -19,6 +19,11 @@ pub(super) async fn decide(
     before: Link,
     patterns: Vec<String>,
 ) -> Result<(Outcome, Decision)> {
+    if !before.namespace.is_empty() {
+        return Err(Error::refused(
+            "a link into a tenant cannot be rolled back: delete the promoted topic, and mirror it with a new link",
+        ));
+    }
     let (mut topics, _) = select(environment, &before, &patterns)?;
     topics.retain(|it| !it.follows_source() || it.mirror.reversal.is_some());
     let mut outcome = Outcome {

@@ -96,6 +96,18 @@ pub(crate) async fn discover<'a>(
         };
         new.problems.insert(name.clone(), problem);
     }
+    if !names.is_empty() {
+        // A copy would stop growing at its promotion, and its schema ids may be another tenant's.
+        for view in ottla_admin_client::tenants::own_views(client).await? {
+            if let Ok(at) = names.binary_search(&view.as_str()) {
+                names.remove(at);
+                let why = format!(
+                    "{view} is a view at the source: leave it out with --exclude, and create it here with `ottla view create`"
+                );
+                new.problems.insert(view, why);
+            }
+        }
+    }
     let mut configs = synced_configs(client, &names).await?;
     for name in names {
         match configs.remove(name).expect("every topic has a result") {

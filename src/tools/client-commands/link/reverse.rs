@@ -10,6 +10,8 @@ use std::time::Duration;
 use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::counted;
 use ottla_admin_client::links::{Action, LinkStatus, MirrorState};
+use ottla_admin_client::tenants;
+use ottla_base::namespace::DEFAULT_TENANT;
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::notice;
 pub(super) use rollback::RollbackOptions;
@@ -66,6 +68,12 @@ pub(super) async fn run(args: &Args, rollback: Option<&RollbackOptions>) -> Resu
         .await?;
     retention::check(&mut client, &mut source, &mut checked).await?;
     target.refuse_if_blocked(verb, &checked, consent.dry_run)?;
+    let views = tenants::views(&mut client).await?;
+    let effects = tenants::effects_on_views(&views, DEFAULT_TENANT, |name| {
+        checked.topics.iter().any(|it| it == name)
+    });
+    let effects = Vec::from_iter(effects.map(|it| format!("copying its source again would {it}")));
+    checked.warnings.extend(effects);
     if consent.dry_run {
         return target.print(&format!("Ready to {verb} with --apply:"), &checked, true);
     }

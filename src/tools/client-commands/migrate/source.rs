@@ -144,12 +144,20 @@ impl Reader<'_> {
         let metadata = self.client.metadata(None, false).await?;
         self.found.cluster_id = metadata.cluster_id.map(|id| id.to_string());
         let mut brokers: BTreeSet<i32> = self.client.brokers().keys().copied().collect();
+        let views = ottla_admin_client::tenants::own_views(self.client).await?;
         for topic in metadata.topics {
             let name = topic.name.as_deref().unwrap_or_default().to_owned();
             let partitions = &topic.partitions;
             brokers.extend(partitions.iter().flat_map(|it| &it.replica_nodes));
             if let Err(error) = ClientError::check("Metadata", topic.error_code, None) {
                 self.failed(Part::Topics, error, Some(name));
+            } else if views.contains(&name) {
+                self.missed(
+                    Part::Topics,
+                    "views are not copied: create them with `ottla view create`",
+                    true,
+                    Some(name),
+                );
             } else if !topic.is_internal {
                 // A partition has extra replicas during a reassignment.
                 let replicas = partitions.iter().map(|it| it.replica_nodes.len()).min();

@@ -151,9 +151,13 @@ async fn names(client: &mut Client, args: &Args) -> Result<BTreeSet<String>, Fai
         .topics
         .into_iter()
         .filter(|topic| !topic.is_internal);
-    Ok(topics
-        .filter_map(|topic| Some(topic.name?.to_string()))
-        .collect())
+    let mut names = BTreeSet::from_iter(topics.filter_map(|topic| Some(topic.name?.to_string())));
+    for view in ottla_admin_client::tenants::own_views(client).await? {
+        if names.remove(&view) {
+            notice!("ottla: left out {view}, which is a view");
+        }
+    }
+    Ok(names)
 }
 
 async fn describe(

@@ -1,5 +1,7 @@
 //! Validates a client's position in one partition, and reads from there.
 
+use std::sync::Arc;
+
 use ottla_base::ids::{Offset, Term};
 use ottla_log::{AbortedTxn, FetchedBatches, pooled};
 use ottla_protocol::error_code::ErrorCode;
@@ -56,7 +58,8 @@ impl Fetch {
         }
 
         let subscriber = self.list.as_ref().map(|list| (list, part.token));
-        let mut marks = replica.watermarks_at(self.now, subscriber);
+        let alias = part.view.as_ref().map_or(0, |it| Arc::as_ptr(it).addr());
+        let mut marks = replica.watermarks_as(alias, self.now, subscriber);
         part.is_followed = marks.term.is_none() && self.rack.as_ref().is_some_and(|it| it.is_local);
         let mut position = match &mut self.rack {
             Some(rack) if part.is_followed => {
