@@ -1,0 +1,47 @@
+import java.io.File;
+import java.io.OutputStream;
+import org.apache.activemq.artemis.api.core.SimpleString;
+import org.apache.activemq.artemis.core.config.impl.ConfigurationImpl;
+import org.apache.activemq.artemis.core.server.JournalType;
+import org.apache.activemq.artemis.core.server.embedded.EmbeddedActiveMQ;
+import org.apache.activemq.artemis.core.settings.impl.AddressSettings;
+
+/** Runs Artemis until standard input ends. Arguments: data directory, port, journal type, journal buffer timeout in ns. */
+public final class ArtemisServer {
+    /** The acceptor's options in the configuration that `artemis create` writes. */
+    private static final String ACCEPTOR = "protocols=AMQP;tcpSendBufferSize=1048576;tcpReceiveBufferSize=1048576;useEpoll=true;"
+            + "amqpCredits=1000;amqpLowCredits=300;amqpMinLargeMessageSize=102400;amqpDuplicateDetection=true";
+
+    public static void main(String[] args) throws Exception {
+        var config = new ConfigurationImpl();
+        config.setBrokerInstance(new File(args[0]));
+        config.addAcceptorConfiguration("amqp", "tcp://127.0.0.1:" + args[1] + "?" + ACCEPTOR);
+        config.setSecurityEnabled(false).setJMXManagementEnabled(false).setMaxDiskUsage(-1);
+        config.setPersistenceEnabled(true).setJournalDatasync(true);
+        config.setJournalSyncTransactional(true).setJournalSyncNonTransactional(true);
+        config.setJournalType(JournalType.valueOf(args[2])).setJournalPoolFiles(10);
+        if (args.length > 3) {
+            int timeout = Integer.parseInt(args[3]);
+            config.setJournalBufferTimeout_NIO(timeout).setJournalBufferTimeout_AIO(timeout);
+        }
+        config.addAddressSetting("#", new AddressSettings()
+                .setAutoCreateAddresses(true)
+                .setAutoCreateQueues(true)
+                .setAutoDeleteAddresses(false)
+                .setAutoDeleteQueues(false)
+                .setMaxDeliveryAttempts(10)
+                .setDeadLetterAddress(SimpleString.of("DLQ"))
+                .setAutoCreateDeadLetterResources(true));
+
+        var broker = new EmbeddedActiveMQ().setConfiguration(config).start();
+        // A failed start is only logged.
+        var server = broker.getActiveMQServer();
+        if (!server.isActive() || !server.getRemotingService().getAcceptor("amqp").isStarted()) {
+            System.exit(1);
+        }
+        System.out.println("ready journal=" + config.getJournalType());
+        System.in.transferTo(OutputStream.nullOutputStream());
+        broker.stop();
+        System.exit(0);
+    }
+}
