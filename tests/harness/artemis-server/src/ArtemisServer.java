@@ -9,10 +9,15 @@ import org.apache.activemq.artemis.core.settings.impl.AddressSettings;
 /** Runs Artemis until standard input ends. Arguments: data directory, port, journal type, journal buffer timeout in ns. */
 public final class ArtemisServer {
     /** The acceptor's options in the configuration that `artemis create` writes. */
-    private static final String ACCEPTOR = "protocols=AMQP;tcpSendBufferSize=1048576;tcpReceiveBufferSize=1048576;useEpoll=true;"
-            + "amqpCredits=1000;amqpLowCredits=300;amqpMinLargeMessageSize=102400;amqpDuplicateDetection=true";
+    private static final String ACCEPTOR = "protocols=AMQP;tcpSendBufferSize=1048576;tcpReceiveBufferSize=1048576;"
+            + "useEpoll=true;amqpCredits=1000;amqpLowCredits=300;"
+            + "amqpMinLargeMessageSize=102400;amqpDuplicateDetection=true";
 
     public static void main(String[] args) throws Exception {
+        // Only the ready line is read from standard output.
+        var output = System.out;
+        System.setOut(System.err);
+
         var config = new ConfigurationImpl();
         config.setBrokerInstance(new File(args[0]));
         config.addAcceptorConfiguration("amqp", "tcp://127.0.0.1:" + args[1] + "?" + ACCEPTOR);
@@ -32,6 +37,10 @@ public final class ArtemisServer {
                 .setMaxDeliveryAttempts(10)
                 .setDeadLetterAddress(SimpleString.of("DLQ"))
                 .setAutoCreateDeadLetterResources(true));
+        // Temporary destinations are named by UUIDs. A late reply must not create a deleted one again.
+        config.setUuidNamespace("temporary");
+        config.addAddressSetting("temporary.#",
+                new AddressSettings().setAutoCreateAddresses(false).setAutoCreateQueues(false));
 
         var broker = new EmbeddedActiveMQ().setConfiguration(config).start();
         // A failed start is only logged.
@@ -39,7 +48,7 @@ public final class ArtemisServer {
         if (!server.isActive() || !server.getRemotingService().getAcceptor("amqp").isStarted()) {
             System.exit(1);
         }
-        System.out.println("ready journal=" + config.getJournalType());
+        output.println("ready");
         System.in.transferTo(OutputStream.nullOutputStream());
         broker.stop();
         System.exit(0);
