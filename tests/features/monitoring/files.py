@@ -64,6 +64,23 @@ def create_table(broker: Ottla) -> None:
     eventually("the table's metrics", lambda: "ottla_table_rows{" in text_of(broker), True, PATIENCE_SECONDS)
 
 
+def create_tenant_and_view(broker: Ottla) -> None:
+    """The same for tenants and views. A refusal and a hidden record are not shown before the first one."""
+
+    def ottla(*arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
+        command = [ottla_binary(), *arguments, "--brokers", broker.bootstrap]
+        return subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
+
+    for done in (
+        ottla("tenant", "create", "acme", "--admin", "ann", "--storage", "1GiB"),
+        ottla("produce", "sales", stdin="not JSON\n"),
+        ottla("view", "create", "eu", "--from", "sales", "--filter", "region=eu"),
+        ottla("consume", "eu", "--from-beginning", "--exit-at-end"),
+    ):
+        expect(f"{done.args}: {done.stderr}", done.returncode, 0)
+    eventually("the tenant's metrics", lambda: "ottla_tenant_limit{" in text_of(broker), True, PATIENCE_SECONDS)
+
+
 def promtool_passes_config_rules_and_their_tests(_home: Path) -> None:
     promtool("check", "config", "--lint-fatal", "prometheus.yml")
     promtool("test", "rules", "alerts-test.yml")
@@ -80,6 +97,7 @@ def each_metric_that_is_named_exists_and_each_is_documented(home: Path) -> None:
         source.start()
         create_link(broker, source, home)
         create_table(broker)
+        create_tenant_and_view(broker)
         cause_an_error(broker.bootstrap)
         families = re.findall(r"^# TYPE (\w+) (\w+)$", text_of(broker), re.MULTILINE)
     finally:
