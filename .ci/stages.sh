@@ -138,7 +138,7 @@ typos() {
 }
 
 clippy() {
-  cargo clippy --quiet --locked "$@" --workspace --all-targets --features tables,ottla-simulation/tables -- -D warnings
+  cargo clippy --quiet --locked "$@" --workspace --all-targets --features tables,amqp,ottla-simulation/tables,ottla-simulation/amqp -- -D warnings
 }
 
 stage_report() {

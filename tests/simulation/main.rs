@@ -5,11 +5,13 @@
 //! catch planted bugs. `OTTLA_SIM_SEEDS` sets the seeds of random runs. `groups` adds consumer
 //! groups, `cluster` runs three brokers, and `transactions` and `queues` run transactional clients
 //! and share groups against three brokers. `storage` gives three brokers an object store.
-//! `links` mirrors a topic from one cluster to another.
+//! `links` mirrors a topic from one cluster to another. `amqp` runs AMQP clients.
 
 #[macro_use]
 mod own_process;
 
+#[cfg(feature = "amqp")]
+mod amqp;
 mod bugs;
 mod client;
 mod cluster;

@@ -5,6 +5,7 @@ pub mod acls;
 pub mod activity;
 mod activity_fallback;
 mod activity_model;
+pub mod amqp;
 pub mod backups;
 pub mod balance;
 pub mod broker_probe;

@@ -434,6 +434,23 @@ impl Connection {
         (self.stream.into_socket(), self.versions, self.renew_at)
     }
 
+    /// Returns the byte stream, the broker's versions, and the time by which the SASL session must be
+    /// renewed. No request may be in flight.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_io(
+        self,
+    ) -> (
+        ottla_net::Reader,
+        ottla_net::Writer,
+        Versions,
+        Option<Instant>,
+    ) {
+        assert!(self.due.is_empty(), "no request should be in flight");
+        let (reader, writer) = self.stream.split();
+        (reader, writer, self.versions, self.renew_at)
+    }
+
     /// Returns the broker address that this connection was opened with.
     #[must_use]
     pub fn broker(&self) -> &str {

@@ -77,6 +77,14 @@ impl Transport {
         }
     }
 
+    pub(crate) fn split(self) -> (ottla_net::Reader, ottla_net::Writer) {
+        let (reader, writer) = tokio::io::split(match self {
+            Self::Socket(stream) => Box::pin(stream),
+            Self::Network(io) => io.into_inner(),
+        });
+        (Box::new(reader), Box::new(writer))
+    }
+
     pub(crate) fn into_socket(self) -> Stream {
         match self {
             Self::Socket(stream) => stream,

@@ -26,8 +26,8 @@ const fn key(
 }
 
 /// A cap on the number of keys, to keep the configuration manageable: 75 general keys, 45
-/// security keys, 17 keys for the object store and 10 for tables.
-const KEYS_MAX: usize = 75 + 45 + 17 + 10;
+/// security keys, 17 keys for the object store, 10 for tables and 5 for AMQP.
+const KEYS_MAX: usize = 75 + 45 + 17 + 10 + 5;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// The largest possible request frame, whose length field is a signed 32-bit integer.
@@ -372,6 +372,22 @@ pub(crate) const KEYS: &[Key] = &[
     }),
     key("gateway", "origins", |c, v| {
         http_ports::origins(v).map(|it| c.gateway.origins = it)
+    }),
+    key("amqp", "listen", |c, v| {
+        v.address_or_empty().map(|address| c.amqp.listen = address)
+    }),
+    key("amqp", "tls", |c, v| {
+        v.boolean().map(|yes| c.amqp.tls = yes)
+    }),
+    key("amqp", "connections", |c, v| {
+        v.number(1, 1_000_000).map(|n| c.amqp.connections = n)
+    }),
+    key("amqp", "memory_bytes", |c, v| {
+        v.number(1 << 20, 1 << 50).map(|n| c.amqp.memory_bytes = n)
+    }),
+    key("amqp", "unsettled_timeout_ms", |c, v| {
+        v.number(1_000, 1 << 40)
+            .map(|n| c.amqp.unsettled_timeout_ms = n)
     }),
     key("storage", "url", |c, v| {
         storage::url(v).map(|url| c.storage.url = url)

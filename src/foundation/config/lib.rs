@@ -9,6 +9,7 @@
 //! except [`ottla_base::ids`]. `config/ottla.toml` lists every key with its default, and a test
 //! keeps that file in sync with the code.
 
+mod amqp;
 mod entries;
 mod environment;
 mod host_port;
@@ -32,6 +33,8 @@ mod value;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+#[doc(hidden)]
+pub use amqp::Amqp;
 pub use entries::{ConfigEntry, entries};
 pub use environment::kafka_hint;
 pub use host_port::HostPort;
@@ -84,6 +87,9 @@ pub struct Config {
     pub registry: Registry,
     /// The HTTP gateway.
     pub gateway: Gateway,
+    /// The AMQP port.
+    #[doc(hidden)]
+    pub amqp: Amqp,
     /// The object store for tiered storage and backups.
     pub storage: Storage,
     /// The TLS certificates shared by all ports.

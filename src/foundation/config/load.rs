@@ -254,6 +254,11 @@ impl Config {
                 NO_CERTIFICATE,
             ),
             (
+                self.amqp.tls && !has_client_certificate,
+                "amqp.tls",
+                NO_CERTIFICATE,
+            ),
+            (
                 oauth.jwks.is_some() && (oauth.issuer.is_none() || oauth.audience.is_empty()),
                 "oauth.jwks",
                 "needs oauth.issuer and oauth.audience: without them, tokens issued for any other \
@@ -392,6 +397,7 @@ impl Config {
             ("admin.listen", self.admin.listen.as_ref()),
             ("registry.listen", self.registry.listen.address()),
             ("gateway.listen", self.gateway.listen.address()),
+            ("amqp.listen", self.amqp.listen.as_ref()),
         ];
         let all = all.into_iter().chain(
             self.kafka

@@ -157,6 +157,12 @@ compatibility = "FULL_TRANSITIVE"
 listen = "127.0.0.1:8084"
 tls = true
 origins = ["https://shop.example.com"]
+[amqp]
+listen = "127.0.0.1:5671"
+tls = true
+connections = 77
+memory_bytes = 7000000
+unsettled_timeout_ms = 7000
 [storage]
 url = "s3://archive/orders"
 endpoint = "https://s3.example.com:9000"

@@ -7,6 +7,7 @@
 //! topic names appear as labels only in [`GroupStats`] and [`TopicStats`], and their number is
 //! limited.
 
+mod amqp;
 mod cluster;
 mod compaction;
 mod contention;
@@ -36,6 +37,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+#[doc(hidden)]
+pub use amqp::AmqpMetrics;
 pub use cluster::{ClusterStats, ReplicationLag};
 pub use compaction::{CompactionMetrics, CompactionStats};
 pub use contention::ContentionMetrics;
@@ -196,6 +199,9 @@ pub struct Metrics {
     pub compaction: CompactionMetrics,
     /// The metrics of the schema registry and the gateway.
     pub http: HttpMetrics,
+    /// The metrics of the AMQP port.
+    #[doc(hidden)]
+    pub amqp: AmqpMetrics,
     /// The bytes fetched by consumers with a rack.
     pub racks: RackMetrics,
     /// The cluster links.
@@ -368,6 +374,7 @@ impl Metrics {
             partitions_compared,
             compaction: CompactionMetrics::register(&mut registry),
             http: HttpMetrics::register(&mut registry),
+            amqp: AmqpMetrics::register(&mut registry),
             wal: WalMetrics::register(&mut registry),
             schema_memory: SchemaMemoryMetrics::register(&mut registry),
             contention: ContentionMetrics::register(&mut registry),

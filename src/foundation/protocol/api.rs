@@ -262,6 +262,12 @@ apis! {
     OttlaTenant = 20015: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Describes and changes views.
     OttlaView = 20016: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Makes a connection respond in any order, and cancels its waiting requests.
+    OttlaMultiplex = 20017: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Acquires or browses a share group's records for a consumer that prefetches.
+    OttlaReceive = 20018: 0..=0, advertised None, flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Describes a broker's AMQP clients, and serves the AMQP ports of the other brokers.
+    OttlaAmqp = 20019: 0..=0, advertised None, flexible 0, max LIST_REQUEST_MAX_BYTES;
 }
 
 /// The first key of Ottla's admin API, far above Kafka's keys and those of other vendors.
@@ -278,7 +284,10 @@ impl ApiKey {
     #[doc(hidden)]
     #[must_use]
     pub const fn carries_records(self) -> bool {
-        matches!(self, Self::Produce | Self::Fetch | Self::ShareFetch)
+        matches!(
+            self,
+            Self::Produce | Self::Fetch | Self::ShareFetch | Self::OttlaReceive
+        )
     }
 
     /// Returns whether the broker accepts `version` of this API.

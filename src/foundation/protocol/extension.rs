@@ -22,6 +22,8 @@ pub const DELIVER_AT_HEADER: &str = "ottla-deliver-at";
 
 /// The record header with the time after which a share group no longer delivers the record.
 pub const EXPIRES_AT_HEADER: &str = "ottla-expires-at";
+/// The header from which the AMQP port rebuilds a message.
+pub const AMQP_HEADER: &str = "ottla-amqp";
 
 /// The record header that names the only share group that receives a redriven dead letter.
 pub const REDRIVE_GROUP_HEADER: &str = "ottla-redrive-group";

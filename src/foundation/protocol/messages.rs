@@ -14,6 +14,7 @@ pub mod alter_partition_reassignments;
 pub mod alter_replica_log_dirs;
 pub mod alter_share_group_offsets;
 pub mod alter_user_scram_credentials;
+pub mod amqp;
 pub mod api_versions;
 pub mod balance;
 pub mod consumer_group_describe;
@@ -102,6 +103,10 @@ pub use alter_share_group_offsets::{
 };
 pub use alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+};
+pub use amqp::{
+    OttlaAmqpRequest, OttlaAmqpResponse, OttlaMultiplexRequest, OttlaMultiplexResponse,
+    OttlaReceiveRequest, OttlaReceiveResponse,
 };
 pub use api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 pub use balance::{OttlaBalanceRequest, OttlaBalanceResponse};

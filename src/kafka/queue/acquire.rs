@@ -1,6 +1,5 @@
 //! Acquires records for a member, and reads the batches that contain them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,10 +15,10 @@ use crate::error::QueueError;
 use crate::mailbox::Mailbox;
 use crate::partition::{GroupAccess, PartitionQueues};
 use crate::scan::Scan;
-use crate::span::BatchRef;
+use crate::span::{BatchRef, MemberId};
 
 /// The number of scans after which a fetch acquires what is ready.
-const SCANS_PER_FETCH: usize = 8;
+pub(crate) const SCANS_PER_FETCH: usize = 8;
 /// A batch of at least this size is rebuilt if less than a quarter of it is acquired.
 const REBUILD_BYTES_MIN: usize = 4 << 10;
 
@@ -71,6 +70,26 @@ pub(crate) enum AcquireOutcome {
     NeedsIsolation,
     /// More of the log must be scanned, or the group must be loaded again.
     Again,
+}
+
+/// Records that have yet to be read, and the state of their group at the time.
+pub(crate) struct Acquired {
+    acquisition: Acquisition,
+    generation: u64,
+    /// How often compaction had changed the log when they were scanned.
+    scanned_at: u64,
+    marks: Watermarks,
+}
+
+impl Acquired {
+    pub(crate) const fn new(acquisition: Acquisition, access: &GroupAccess<'_>) -> Self {
+        Self {
+            acquisition,
+            generation: access.group.generation,
+            scanned_at: access.group.compactions,
+            marks: access.marks,
+        }
+    }
 }
 
 /// The result of [`PartitionQueues::scan`].
@@ -141,7 +160,7 @@ impl PartitionQueues {
         name: &Text,
         fetcher: Fetcher,
         mailbox: &Arc<Mailbox>,
-        mut limits: FetchLimits,
+        limits: FetchLimits,
     ) -> Result<AcquireOutcome, QueueError> {
         let is_short = |it: &GroupAccess<'_>| {
             let delivery = &it.group.delivery;
@@ -178,24 +197,12 @@ impl PartitionQueues {
                 false => access.group.delivery.acquire(fetcher, limits, access.now),
             };
             if !acquisition.ranges.is_empty() {
-                return Ok((
-                    acquisition,
-                    access.group.generation,
-                    access.group.compactions,
-                    access.marks,
-                ));
+                return Ok(Acquired::new(acquisition, &access));
             }
             let delivery = &access.group.delivery;
             let is_loading = last_scan == ScanOutcome::Loading && delivery.counts().ready == 0;
             if !access.has_work() || is_loading {
-                let waiters = &mut access.group.waiters;
-                // Prune before the list grows, so that its length is bounded at constant cost.
-                if waiters.len() == waiters.capacity() {
-                    let mut seen = BTreeSet::from([Arc::as_ptr(mailbox)]);
-                    waiters.retain(|it| it.strong_count() > 0 && seen.insert(it.as_ptr()));
-                    waiters.reserve(waiters.len());
-                }
-                waiters.push_back(Arc::downgrade(mailbox));
+                mailbox.park(&mut access.group.waiters);
                 Err(AcquireOutcome::Parked)
             } else if delivery.counts().ready == 0 && delivery.lock_allowance(fetcher) > 0 {
                 Err(AcquireOutcome::Again)
@@ -205,16 +212,31 @@ impl PartitionQueues {
                 Err(AcquireOutcome::AtLimit)
             }
         });
-        let (acquisition, generation, scanned_at, marks) =
-            match attempt.unwrap_or(Err(AcquireOutcome::Again)) {
-                Ok(acquired) => acquired,
-                Err(outcome) => {
-                    if matches!(outcome, AcquireOutcome::AtLimit) {
-                        self.wake_waiter(name);
-                    }
-                    return Ok(outcome);
+        self.deliver(name, fetcher.holder, attempt, limits).await
+    }
+
+    /// Reads the records of an attempt, or returns its other outcome. Wakes the next waiter.
+    pub(crate) async fn deliver(
+        &self,
+        name: &Text,
+        holder: MemberId,
+        attempt: Option<Result<Acquired, AcquireOutcome>>,
+        mut limits: FetchLimits,
+    ) -> Result<AcquireOutcome, QueueError> {
+        let Acquired {
+            acquisition,
+            generation,
+            scanned_at,
+            marks,
+        } = match attempt.unwrap_or(Err(AcquireOutcome::Again)) {
+            Ok(acquired) => acquired,
+            Err(outcome) => {
+                if matches!(outcome, AcquireOutcome::AtLimit) {
+                    self.wake_waiter(name);
                 }
-            };
+                return Ok(outcome);
+            }
+        };
         self.wake_waiter(name);
 
         // Compaction may have removed records since the scan, and only a copy can be checked.
@@ -237,9 +259,7 @@ impl PartitionQueues {
             incomplete => incomplete.err(),
         };
         self.with_generation(name, generation, |GroupAccess { group, now, .. }| {
-            group
-                .delivery
-                .cancel(fetcher.holder, &acquisition.ranges, now);
+            group.delivery.cancel(holder, &acquisition.ranges, now);
             if failure.is_none() && group.compactions == scanned_at {
                 group.compactions = self.compactions();
                 group.delivery.rescan();

@@ -6,6 +6,7 @@
 
 mod acquiring;
 mod classifying;
+mod prefetch;
 mod settling;
 mod transfer;
 
@@ -56,10 +57,11 @@ pub(crate) struct Delivery {
     /// The members that fetch the partition, each with the most records that its next acquisition
     /// may have with order by key.
     members: BTreeMap<MemberId, i64>,
-    /// The members that only fetch for other holders, and so need no share of the records.
+    /// The members that need no share of the locks: they prefetch, or fetch for other holders.
     relays: BTreeSet<MemberId>,
     /// The members whose locks have expired since [`Delivery::take_expired_holders`].
     expired_holders: BTreeSet<MemberId>,
+    prefetchers: crate::prefetchers::Prefetchers,
     last_acquisition: Moment,
     changes: Changes,
     has_acquired: bool,
@@ -89,6 +91,7 @@ impl Delivery {
             members: BTreeMap::new(),
             relays: BTreeSet::new(),
             expired_holders: BTreeSet::new(),
+            prefetchers: Default::default(),
             last_acquisition: now.moment,
             changes: Changes::default(),
             has_acquired: false,
@@ -156,7 +159,7 @@ impl Delivery {
             .map_or(self.cursor, |span| span.first)
     }
 
-    const fn awaits_commit(&self) -> bool {
+    pub(crate) const fn awaits_commit(&self) -> bool {
         self.window.counts.settling >= SETTLING_MAX
     }
 
@@ -176,7 +179,7 @@ impl Delivery {
     /// Returns whether a member without locks might acquire a record.
     pub(crate) fn has_work(&self, end: i64, look_ahead: usize) -> bool {
         let counts = self.window.counts;
-        counts.locked < self.config.record_locks
+        counts.limited_locks() < self.config.record_locks
             && !self.awaits_commit()
             && (counts.ready > 0 || self.can_scan(end, look_ahead))
     }
@@ -197,6 +200,7 @@ impl Delivery {
             false => Phase::Ready,
         };
         self.window.put(Span { phase, ..span });
+        self.announce(Span { phase, ..span }, now);
     }
 
     fn first_of_key(&self, key: u64) -> Option<i64> {
@@ -215,6 +219,7 @@ impl Delivery {
         {
             self.make_available(next, due, now);
         }
+        self.offer_follower(span, now);
     }
 
     /// Removes a span from the window.
@@ -254,7 +259,10 @@ impl Delivery {
             for span in due {
                 match span.has_expired(now.wall) {
                     true => self.fail(span, DeadLetterCause::Expired),
-                    false => self.window.put(span.with_phase(Phase::Ready)),
+                    false => {
+                        self.window.put(span.with_phase(Phase::Ready));
+                        self.announce(span.with_phase(Phase::Ready), now);
+                    }
                 }
             }
         }

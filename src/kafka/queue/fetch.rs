@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use ottla_base::ids::PartitionId;
 use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::value::Text;
 
 use crate::acquire::{AcquireOutcome, AcquiredBatches, FetchLimits};
 use crate::delivery::{AcquiredRange, Fetcher};
 use crate::environment::GroupView;
 use crate::error::QueueError;
 use crate::isolation::isolation_deadline;
-use crate::mailbox::PendingFetch;
+use crate::mailbox::{Mailbox, PendingFetch};
+use crate::partition::PartitionQueues;
 use crate::queues::Queues;
 use crate::sessions::{Isolation, ShareSession, Stage};
 use crate::span::{LockKind, MemberId};
@@ -33,13 +35,44 @@ impl Queues {
     /// Begins a fetch, which is woken when one of the session's partitions has records.
     #[must_use]
     pub fn begin_fetch(self: &Arc<Self>, session: &ShareSession) -> PendingFetch {
-        let (this, group) = (Arc::clone(self), session.group.clone());
+        self.begin_wait(&session.group, &session.mailbox)
+    }
+
+    pub(crate) fn begin_wait(
+        self: &Arc<Self>,
+        group: &Text,
+        mailbox: &Arc<Mailbox>,
+    ) -> PendingFetch {
+        let (this, group) = (Arc::clone(self), group.clone());
         let hand_back = move |id| {
             this.loaded(id)
                 .into_iter()
                 .for_each(|it| it.wake_waiter(&group))
         };
-        PendingFetch::new(Arc::clone(&session.mailbox), Box::new(hand_back))
+        PendingFetch::new(Arc::clone(mailbox), Box::new(hand_back))
+    }
+
+    /// Loads a group on a partition that this broker leads, and opens it there if necessary.
+    pub(crate) async fn load(
+        &self,
+        group: &Text,
+        id: PartitionId,
+    ) -> Result<(GroupView, Arc<PartitionQueues>), QueueError> {
+        let view = self.environment.view(group, id)?;
+        let partition = self.led(id)?;
+        if !partition.load(&view)? {
+            // Clients report a partition's timeout to the application, but retry on this code.
+            let retriable = |error: QueueError| match error.code {
+                ErrorCode::REQUEST_TIMED_OUT => QueueError::not_leader(),
+                _ => error,
+            };
+            Box::pin(self.open(&partition, &view))
+                .await
+                .map_err(retriable)?;
+            partition.load(&view)?;
+        }
+
+        Ok((view, partition))
     }
 
     /// Acquires records from a partition that `fetch` returned, and parks or defers the partition.
@@ -57,20 +90,7 @@ impl Queues {
         limits: FetchLimits,
         is_hurried: bool,
     ) -> Result<Option<AcquiredBatches>, QueueError> {
-        let view = self.environment.view(&session.group, id)?;
-        let partition = self.led(id)?;
-        if !partition.load(&view)? {
-            // Clients report a partition's timeout to the application, but retry on this code.
-            let retriable = |error: QueueError| match error.code {
-                ErrorCode::REQUEST_TIMED_OUT => QueueError::not_leader(),
-                _ => error,
-            };
-            Box::pin(self.open(&partition, &view))
-                .await
-                .map_err(retriable)?;
-            partition.load(&view)?;
-        }
-
+        let (view, partition) = self.load(&session.group, id).await?;
         if self.is_isolated_from(session, id) {
             fetch.hold_back(id);
             return Ok(None);

@@ -5,6 +5,7 @@
 //! - `partition`: all groups of one partition for one term. `task` commits their changes and runs
 //!   their timers.
 //! - `fetch`, `acquire`, `scan` and `batches`: read the log, and classify and return its records.
+//! - `receiver` and `selecting`: serve the consumers of the AMQP port, with their selectors.
 //! - `receipts`: acknowledges deliveries without a session.
 //! - `isolation`, `reservations` and `suspects`: choose the member for a record's last delivery.
 //! - `drain`: prepares for a planned change of the leader.
@@ -28,11 +29,14 @@ mod isolation;
 mod mailbox;
 mod oldest_records;
 mod partition;
+mod prefetchers;
 mod queues;
 mod receipts;
+mod receiver;
 mod reservations;
 mod retention;
 mod scan;
+mod selecting;
 mod sessions;
 mod span;
 mod status;
@@ -47,4 +51,6 @@ pub use error::QueueError;
 pub use mailbox::PendingFetch;
 pub use partition::PendingCommit;
 pub use queues::Queues;
+pub use receiver::{Received, Receiver};
+pub use selecting::{RecordSelector, Selection};
 pub use sessions::{BROKER_PARTITIONS_MAX, SESSION_PARTITIONS_MAX, SessionRequest, ShareSession};

@@ -6,7 +6,7 @@
 //! the partition, which wakes the next waiter if records remain, or hands the wakeup back.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use ottla_base::ids::PartitionId;
 use ottla_base::sync::Mutex;
@@ -54,6 +54,17 @@ impl Mailbox {
             self.notify.notify_one();
         }
         is_fetching
+    }
+
+    /// Adds the session to a group's waiters.
+    pub(crate) fn park(self: &Arc<Self>, waiters: &mut VecDeque<Weak<Self>>) {
+        // Prune before the list grows, so that its length is bounded at constant cost.
+        if waiters.len() == waiters.capacity() {
+            let mut seen = BTreeSet::from([Arc::as_ptr(self)]);
+            waiters.retain(|it| it.strong_count() > 0 && seen.insert(it.as_ptr()));
+            waiters.reserve(waiters.len());
+        }
+        waiters.push_back(Arc::downgrade(self));
     }
 
     /// Ends the wait of a fetch in progress.

@@ -77,6 +77,10 @@ pub(crate) struct LoadedGroup {
     pub(crate) generation: u64,
     /// The sessions that found no records, longest waiting first.
     pub(crate) waiters: VecDeque<Weak<Mailbox>>,
+    /// The consumers that wait for an offer. All are woken when there may be one.
+    pub(crate) watchers: VecDeque<Weak<Mailbox>>,
+    /// The group's news, and whether it was draining, when the first of them began to wait.
+    pub(crate) watched: (u64, bool),
     /// The requests that wait for the unproposed settlements.
     pub(crate) commit_waiters: Vec<CommitSender>,
     pub(crate) is_committing: bool,
@@ -107,6 +111,11 @@ impl LoadedGroup {
             true => marks.last_stable().0,
             false => marks.high_watermark.0,
         }
+    }
+
+    pub(crate) fn take_all_waiters(&mut self) -> VecDeque<Weak<Mailbox>> {
+        self.waiters.append(&mut self.watchers);
+        std::mem::take(&mut self.waiters)
     }
 
     pub(crate) fn is_settled(&self) -> bool {
@@ -269,6 +278,8 @@ impl PartitionQueues {
             compactions,
             generation: state.generations,
             waiters: VecDeque::new(),
+            watchers: VecDeque::new(),
+            watched: (0, false),
             commit_waiters: Vec::new(),
             is_committing: false,
             scanning: Arc::default(),
@@ -309,20 +320,26 @@ impl PartitionQueues {
             }
         }
 
+        let is_draining = state.drain.is_some() || self.environment.is_stopping.load(Relaxed);
         let result = change(GroupAccess {
             group,
             marks,
             now,
             look_ahead,
-            is_draining: state.drain.is_some() || self.environment.is_stopping.load(Relaxed),
+            is_draining,
             is_sealed,
         });
 
+        let has_news = !group.watchers.is_empty()
+            && (group.watched != (group.delivery.news(), is_draining)
+                || (!is_draining && group.delivery.can_scan(group.end(&marks), look_ahead)));
+        let watchers = has_news.then(|| std::mem::take(&mut group.watchers));
         let spans = group.delivery.span_count();
         self.environment
             .count_spans(std::mem::replace(&mut group.counted_spans, spans), spans);
         let wakes_task = state.schedule(name, now);
         drop(guard);
+        self.wake_all(watchers.unwrap_or_default());
         if wakes_task {
             self.changed.notify_one();
         }
@@ -366,7 +383,7 @@ impl PartitionQueues {
 
     /// Removes a group from memory, and returns its waiters. Its requests in progress fail.
     pub(crate) fn unload(&self, state: &mut State, name: &Text) -> VecDeque<Weak<Mailbox>> {
-        let Some(group) = state.groups.remove(name) else {
+        let Some(mut group) = state.groups.remove(name) else {
             return VecDeque::new();
         };
         self.environment.count_spans(group.counted_spans, 0);
@@ -374,7 +391,7 @@ impl PartitionQueues {
             state.deadlines.remove(&(deadline, name.clone()));
         }
         state.with_waiters.remove(name);
-        group.waiters
+        group.take_all_waiters()
     }
 
     /// Sets a group's start offset. Unless `is_reset`, a group that is already open is unchanged.
@@ -498,7 +515,8 @@ impl State {
         let Some((name, group)) = self.groups.range_mut::<Text, _>(name..=name).next() else {
             return false;
         };
-        if !group.waiters.is_empty() && !self.with_waiters.contains(name) {
+        let has_waiters = !group.waiters.is_empty() || !group.watchers.is_empty();
+        if has_waiters && !self.with_waiters.contains(name) {
             self.with_waiters.insert(name.clone());
         }
         let needs_commit = group.delivery.has_changes() || !group.commit_waiters.is_empty();

@@ -24,6 +24,7 @@ use crate::oldest_records::OldestRecords;
 use crate::partition::{GroupAccess, PartitionQueues, PendingCommit};
 use crate::reservations::Reservations;
 use crate::sessions::{SessionRequest, Sessions, ShareSession};
+use crate::span::MemberId;
 
 /// The share groups of the partitions that this broker leads, and their members' sessions.
 pub struct Queues {
@@ -249,15 +250,15 @@ impl Queues {
         session.mailbox.interrupt();
         joined
             .into_iter()
-            .for_each(|id| self.release_all(session, id));
+            .for_each(|id| self.release_all(&session.group, session.member, id));
     }
 
-    fn release_all(&self, session: &ShareSession, id: PartitionId) {
+    pub(crate) fn release_all(&self, group: &Text, member: MemberId, id: PartitionId) {
         if let Some(partition) = self.loaded(id) {
-            partition.with_group(&session.group, |it| match it.is_sealed {
+            partition.with_group(group, |it| match it.is_sealed {
                 // A stopping broker closes the connections of workers that are still running.
-                true => it.group.delivery.leave(session.member),
-                false => it.group.delivery.release_all(session.member, it.now),
+                true => it.group.delivery.leave(member),
+                false => it.group.delivery.release_all(member, it.now),
             });
         }
     }

@@ -1,6 +1,7 @@
 //! Reads new records from the log and classifies them for a group. Records are only parsed if the
 //! group's configs need their keys, headers or timestamps.
 
+use ottla_protocol::extension::DEAD_LETTER_HEADER_PREFIX;
 use std::hash::{DefaultHasher, Hasher};
 use std::ops::Range;
 
@@ -11,7 +12,7 @@ use ottla_log::AbortedTxn;
 use ottla_protocol::batch::{BatchHeader, HEADER_BYTES};
 use ottla_protocol::compression::Compression;
 use ottla_protocol::extension::{
-    DELIVER_AT_HEADER, EXPIRES_AT_HEADER, REDRIVE_GROUP_HEADER, REDRIVE_TOPIC_HEADER,
+    AMQP_HEADER, DELIVER_AT_HEADER, EXPIRES_AT_HEADER, REDRIVE_GROUP_HEADER, REDRIVE_TOPIC_HEADER,
 };
 use ottla_protocol::record::{Record, parse_record};
 use ottla_replica::watermarks::Watermarks;
@@ -243,6 +244,7 @@ impl<'a> Scan<'a> {
                 (Some(due), Some(expires)) => {
                     let due = due.filter(|_| !self.flaws.has(Flaw::QueueScheduleIgnored));
                     scanned.due = due.unwrap_or(AT_ONCE);
+                    let expires = expires.filter(|_| !is_amqp_dead_letter(record));
                     scanned.expires = scanned.expires.into_iter().chain(expires).min();
                 }
                 _ => scanned.defect = Some(DeadLetterCause::InvalidSchedule),
@@ -250,6 +252,13 @@ impl<'a> Scan<'a> {
         }
         Ok(scanned)
     }
+}
+
+/// JMS applications expect to find an expired message in its dead-letter queue.
+fn is_amqp_dead_letter(record: &Record) -> bool {
+    let mut names = record.headers.iter().map(|it| &it.key);
+    header_value(record, AMQP_HEADER).is_some()
+        && names.any(|it| it.starts_with(DEAD_LETTER_HEADER_PREFIX.as_bytes()))
 }
 
 /// Returns the value of the last header with this name. A null value counts as empty.

@@ -43,6 +43,8 @@ pub(crate) enum LockKind {
     Transferable,
     /// An earlier leader granted it, and its holder has not renewed it since.
     Inherited,
+    /// Like `Transferable`, for a consumer that prefetches. Such locks have their own limit.
+    Prefetched,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -113,7 +113,7 @@ fn wait_reason(access: &GroupAccess<'_>, config: &GroupConfig) -> Option<String>
             "the leader is about to change, and waits for the records in flight".to_owned(),
         );
     }
-    if counts.locked >= config.record_locks {
+    if counts.limited_locks() >= config.record_locks {
         return Some(format!(
             "{} records are in flight: raise share.partition.max.record.locks",
             counts.locked

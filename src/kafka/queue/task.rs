@@ -113,7 +113,7 @@ impl PartitionQueues {
             if has_lease {
                 self.wake_waiter(name);
             } else {
-                let waiters = self.with_group(name, |it| std::mem::take(&mut it.group.waiters));
+                let waiters = self.with_group(name, |it| it.group.take_all_waiters());
                 self.wake_all(waiters.unwrap_or_default());
             }
         }

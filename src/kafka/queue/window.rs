@@ -11,7 +11,7 @@ use ottla_base::ids::Timestamp;
 use ottla_state::shard::Moment;
 use pages::{Pages, update};
 
-use crate::span::{MemberId, Phase, Span};
+use crate::span::{LockKind, MemberId, Phase, Span};
 
 /// The number of records in each phase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -20,8 +20,17 @@ pub(crate) struct Counts {
     pub(crate) delayed: i64,
     pub(crate) blocked: i64,
     pub(crate) locked: i64,
+    /// Those of the locked records that are prefetched.
+    pub(crate) prefetched: i64,
     pub(crate) settling: i64,
     pub(crate) dead: i64,
+}
+
+impl Counts {
+    /// Returns the locks that count against `share.partition.max.record.locks`.
+    pub(crate) const fn limited_locks(&self) -> i64 {
+        self.locked - self.prefetched
+    }
 }
 
 #[derive(Debug, Default)]
@@ -56,6 +65,12 @@ impl Window {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = Span> {
         self.pages.iter()
+    }
+
+    /// Iterates over the spans that end after `offset`.
+    pub(crate) fn iter_from(&self, offset: i64) -> impl Iterator<Item = Span> {
+        let first = self.at(offset).map_or(offset, |it| it.first);
+        self.pages.iter_from(first)
     }
 
     /// Iterates over the spans that wait for their dead letters, in offset order.
@@ -134,6 +149,9 @@ impl Window {
             Phase::Blocked(_) => self.counts.blocked += change,
             Phase::Locked(lock) => {
                 self.counts.locked += change;
+                if lock.kind == LockKind::Prefetched {
+                    self.counts.prefetched += change;
+                }
                 update(&mut self.locks, (lock.until, span.first), is_present);
                 let held = self.held.entry(lock.holder).or_default();
                 *held += change;

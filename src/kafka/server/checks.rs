@@ -22,7 +22,8 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
         | Api::GetTelemetrySubscriptions
         | Api::PushTelemetry
         | Api::RenewDelegationToken
-        | Api::ExpireDelegationToken => &[],
+        | Api::ExpireDelegationToken
+        | Api::OttlaMultiplex => &[],
         Api::CreateDelegationToken => &[(CreateTokens, User)],
         Api::DescribeDelegationToken => &[(Describe, DelegationToken), (DescribeTokens, User)],
         Api::StreamsGroupHeartbeat => &[
@@ -41,9 +42,11 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
             (Create, Cluster),
             (Describe, Cluster),
         ],
-        Api::OffsetCommit | Api::ShareFetch | Api::ShareAcknowledge | Api::OttlaAcknowledge => {
-            &[(Read, Group), (Read, Topic)]
-        }
+        Api::OffsetCommit
+        | Api::ShareFetch
+        | Api::ShareAcknowledge
+        | Api::OttlaAcknowledge
+        | Api::OttlaReceive => &[(Read, Group), (Read, Topic)],
         Api::ShareGroupHeartbeat | Api::AlterShareGroupOffsets => {
             &[(Read, Group), (Read, Topic), (Describe, Topic)]
         }
@@ -145,7 +148,8 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
         | Api::ListPartitionReassignments
         | Api::DescribeUserScramCredentials
         | Api::DescribeQuorum
-        | Api::DescribeCluster => &[(Describe, Cluster)],
+        | Api::DescribeCluster
+        | Api::OttlaAmqp => &[(Describe, Cluster)],
         Api::CreateAcls
         | Api::DeleteAcls
         | Api::AlterReplicaLogDirs
@@ -238,7 +242,10 @@ pub(super) const fn is_safe_for_tenants(api: Api) -> bool {
         | Api::OttlaLink
         | Api::OttlaTable
         | Api::OttlaTenant
-        | Api::OttlaView => true,
+        | Api::OttlaView
+        | Api::OttlaMultiplex
+        | Api::OttlaReceive
+        | Api::OttlaAmqp => true,
         Api::AlterReplicaLogDirs
         | Api::ElectLeaders
         | Api::AlterPartitionReassignments
@@ -324,7 +331,8 @@ mod tests {
                 Api::RenewDelegationToken,
                 Api::ExpireDelegationToken,
                 Api::GetTelemetrySubscriptions,
-                Api::PushTelemetry
+                Api::PushTelemetry,
+                Api::OttlaMultiplex
             ]
         );
         let mut rows: Vec<(Vec<String>, String)> = Vec::new();

@@ -189,6 +189,12 @@ pub struct Context {
     /// The Iceberg tables. Set by the program that starts them.
     #[doc(hidden)]
     pub tables: OnceLock<Weak<dyn TableApi>>,
+    /// The AMQP service, if this build has it.
+    #[doc(hidden)]
+    pub amqp: OnceLock<Weak<dyn crate::amqp::AmqpApi>>,
+    /// What multiplexed connections hold.
+    #[doc(hidden)]
+    pub multiplex_slots: Arc<crate::multiplex_limits::Slots>,
     /// The static broker configs that DescribeConfigs reports.
     pub broker_configs: Vec<BrokerConfig>,
     /// The path of the data directory, as reported to clients.

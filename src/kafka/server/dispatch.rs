@@ -236,6 +236,9 @@ async fn handle(
         ApiKey::OttlaTable => run_handler(call, body, crate::handlers::table::handle).await,
         ApiKey::OttlaTenant => run_handler(call, body, handlers::tenant::handle).await,
         ApiKey::OttlaView => run_handler(call, body, handlers::view::handle).await,
+        ApiKey::OttlaMultiplex => run_handler(call, body, handlers::amqp::multiplex).await,
+        ApiKey::OttlaReceive => run_handler(call, body, share::receive::refuse).await,
+        ApiKey::OttlaAmqp => run_handler(call, body, handlers::amqp::handle).await,
         ApiKey::OttlaLink => run_handler(call, body, link::handle).await,
         ApiKey::OttlaBalance => run_handler(call, body, balance::handle).await,
         ApiKey::OttlaDescribeBroker => run_handler(call, body, admin::describe_broker).await,
@@ -253,7 +256,7 @@ async fn handle(
     }
 }
 
-async fn run_handler<R: Request>(
+pub(super) async fn run_handler<R: Request>(
     call: &Call,
     body: Bytes,
     handler: impl AsyncFnOnce(&Call, R) -> R::Response,

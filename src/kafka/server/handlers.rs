@@ -14,6 +14,7 @@ pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod alter_replica_log_dirs;
 pub mod alter_user_scram_credentials;
+pub mod amqp;
 pub mod api_versions;
 pub mod balance;
 pub mod batch_sampler;

@@ -4,6 +4,7 @@
 //! all bounded. Only [`error`] maps internal errors to Kafka error codes.
 
 mod admission;
+pub mod amqp;
 mod authentication;
 mod authorize;
 pub mod brokers;
@@ -18,12 +19,15 @@ mod deprecated;
 pub mod dispatch;
 pub mod error;
 pub mod formation;
+mod framing;
 pub mod group_lags;
 pub mod handlers;
 pub mod listener;
 pub mod log_limiter;
 pub mod memory;
 mod misrouting;
+mod multiplex;
+pub mod multiplex_limits;
 pub mod parsed_schemas;
 mod partition_size;
 pub mod reply;
@@ -31,7 +35,8 @@ mod reply_queue;
 pub mod scan_cache;
 pub mod schemas;
 pub mod session;
-mod stop;
+#[doc(hidden)]
+pub mod stop;
 pub mod table_feature;
 pub mod tables;
 pub mod telemetry;

@@ -50,6 +50,8 @@ pub struct Session {
     tenant: Option<TenantConnection>,
     /// Whether the client is an operator's tool that wants listings to include all tenants.
     pub(super) wants_all_tenants: AtomicBool,
+    /// Whether the client has sent OttlaMultiplex.
+    pub(super) is_multiplexed: AtomicBool,
     /// The last group that was found to exist, or was admitted under the tenant's limit.
     pub(super) admitted_group: Mutex<Option<Text>>,
     /// The cached quotas, with the controller state version and the client id that they were looked
@@ -89,6 +91,7 @@ impl Session {
             principal,
             tenant,
             wants_all_tenants: false.into(),
+            is_multiplexed: false.into(),
             admitted_group: Mutex::default(),
             known,
             muted_until,

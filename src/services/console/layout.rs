@@ -35,14 +35,15 @@ const NAVIGATION: [(&str, &[Section]); 4] = [
         section("Queues", &["/queues", "/queue"], "M2 4v8M5 4v8M8 8h6M11.5 5.5L14 8l-2.5 2.5"),
         section("Schemas", &["/schemas", "/subject"], "M6 2Q4 2 4 4v2L2 8l2 2v2q0 2 2 2M10 2q2 0 2 2v2l2 2-2 2v2q0 2-2 2"),
         section("Tables", &["/tables"], "M2 3h12v10H2zM2 6.5h12M2 10h12M6 3v10"),
-section("Views", &["/views"], "M2 3h12L9.5 8.5V13l-3-1.5v-3z"),
-section("Tenants", &["/tenants"], "M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z"),
+        section("Views", &["/views"], "M2 3h12L9.5 8.5V13l-3-1.5v-3z"),
+        section("Tenants", &["/tenants"], "M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z"),
     ]),
     ("Operations", &[
         section("Partitions", &["/partitions"], "M2 3h12v10H2zM6 3v10M10 3v10"),
         section("Transactions", &["/transactions"], "M2 5h11M11 2l3 3-3 3M14 11H3M5 8l-3 3 3 3"),
         section("Backups", &["/backups"], "M2 3h12v3H2zM3 6v7h10V6M6.5 9h3"),
         section("Cluster links", &["/links"], "M6 5H4.5a3 3 0 0 0 0 6H6M10 5h1.5a3 3 0 0 1 0 6H10M5.5 8h5"),
+        section("AMQP clients", &["/amqp"], "M2 3.5h12v9H2zM2 4l6 5 6-5"),
         section("Slow requests", &["/slow"], "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M8 5v3l2 2"),
     ]),
     ("Security", &[

@@ -1,6 +1,7 @@
 //! The console's pages, one file per page, each with the handlers for its forms.
 
 pub(super) mod acls;
+pub(super) mod amqp;
 pub(super) mod backups;
 mod config_table;
 pub(super) mod configs;

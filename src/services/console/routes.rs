@@ -1,5 +1,6 @@
 //! The console's routes, and the access level that each requires.
 
+use crate::pages::amqp;
 use futures::future::LocalBoxFuture;
 use ottla_client::Client;
 
@@ -94,6 +95,7 @@ static PAGES: &[Route] = &[
     route!("/users", users::show),
     route!("/acls", acls::show),
     route!("/quotas", quotas::show),
+    route!("/amqp", amqp::show),
     route!("/slow", slow::show),
 ];
 

@@ -8,9 +8,7 @@ use std::time::Duration;
 
 use ottla_admin_client::serdes::{MemoryBudget, SchemaCache};
 use ottla_base::sync::Mutex;
-use ottla_cli_common::connect::Failure;
-use ottla_client::{Client, ClientError, Login};
-use ottla_config::Mechanism;
+use ottla_client::Client;
 use ottla_http_server::auth::Authorization;
 use ottla_http_server::port::connections_max;
 use ottla_http_server::shares::{Share, Shares};
@@ -193,7 +191,10 @@ impl Pool {
                 "The gateway has too many requests in progress. Try again.",
             )
         })?;
-        let client = Box::pin(open(Box::pin(self.connect(caller)).await?)).await?;
+        let client = Box::pin(open(
+            Box::pin(self.site.connect_as(caller, KAFKA_TIMEOUT)).await?,
+        ))
+        .await?;
         let mut caches = self.schemas.lock();
         let schemas = caches
             .get(&key.0)
@@ -222,30 +223,6 @@ impl Pool {
         let evicted = clients.remove(at);
         drop(idle);
         Some(evicted.permit)
-    }
-
-    async fn connect(&self, caller: Option<&Authorization>) -> Result<Client, Failure> {
-        let Some(caller) = caller else {
-            return self.site.connect(None, KAFKA_TIMEOUT).await;
-        };
-        let mechanisms = match caller.user {
-            Some(_) => self.site.password_mechanisms(),
-            None => vec![Mechanism::OauthBearer],
-        };
-        let mut failure = Failure::Usage("This broker does not accept passwords.".to_owned());
-        for mechanism in mechanisms {
-            let login = Login {
-                mechanism,
-                user: caller.user.clone().unwrap_or_default(),
-                secret: caller.secret.clone(),
-                token_file: None,
-            };
-            match self.site.connect(Some(&login), KAFKA_TIMEOUT).await {
-                Err(denied @ Failure::Client(ClientError::Denied { .. })) => failure = denied,
-                outcome => return outcome,
-            }
-        }
-        Err(failure)
     }
 
     /// Closes expired clients, for as long as the gateway runs.

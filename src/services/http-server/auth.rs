@@ -108,6 +108,7 @@ struct Verified {
 /// Authenticates the clients of one port.
 pub struct Authenticator {
     listener: &'static str,
+    protocol: &'static str,
     verified: Mutex<Cache>,
 }
 
@@ -115,8 +116,15 @@ impl Authenticator {
     /// Creates an authenticator for the port that the audit log calls `listener`.
     #[must_use]
     pub fn new(listener: &'static str) -> Self {
+        Self::for_protocol(listener, "HTTP")
+    }
+
+    /// Like [`Authenticator::new`], for a port with another protocol.
+    #[must_use]
+    pub fn for_protocol(listener: &'static str, protocol: &'static str) -> Self {
         Self {
             listener,
+            protocol,
             verified: Mutex::default(),
         }
     }
@@ -194,11 +202,11 @@ impl Authenticator {
         let (principal, detail) = match outcome {
             Ok(login) => {
                 security.metrics.logins.inc();
-                (login.principal.name().to_owned(), "HTTP".to_owned())
+                (login.principal.name().to_owned(), self.protocol.to_owned())
             }
             Err(failure) => {
                 security.metrics.logins_failed.inc();
-                let why = format!("HTTP: {}", failure.why);
+                let why = format!("{}: {}", self.protocol, failure.why);
                 let user = failure.user.as_deref().unwrap_or_default();
                 if context
                     .incompatible

@@ -139,7 +139,8 @@ impl OpenPort {
 
 /// Returns the Kafka listener whose certificate and CA the HTTP ports use. It is one that verifies
 /// client certificates, if there is one.
-fn tls_listener(config: &Config) -> Option<ottla_config::Listener> {
+#[must_use]
+pub fn tls_listener(config: &Config) -> Option<ottla_config::Listener> {
     let with_tls = config
         .kafka
         .all_listeners()
@@ -156,6 +157,29 @@ fn tls_listener(config: &Config) -> Option<ottla_config::Listener> {
         chosen.client_certificates = ClientCertificates::Wanted;
     }
     Some(chosen)
+}
+
+/// Performs the TLS handshake with the certificate of `listener`, or else that of `[tls]`. Returns the
+/// subject of the client's certificate too.
+pub async fn accept_tls(
+    security: &Security,
+    listener: Option<&ottla_config::Listener>,
+    connection: Connection,
+) -> Option<(Connection, Option<String>)> {
+    let handshake = async {
+        match listener {
+            Some(listener) => security.accept_on(listener, connection).await,
+            None => security.accept(connection, ClientCertificates::None).await,
+        }
+    };
+    let secured = timeout(HANDSHAKE_TIMEOUT, handshake)
+        .await
+        .ok()
+        .and_then(Result::ok);
+    if secured.is_none() {
+        security.metrics.handshakes_failed.inc();
+    }
+    secured
 }
 
 struct Acceptor {
@@ -217,18 +241,9 @@ impl Acceptor {
             stopping: self.stopping.clone(),
         };
         if let Some(listener) = &self.tls {
-            let handshake = async {
-                match listener {
-                    Some(listener) => self.security.accept_on(listener, connection).await,
-                    None => {
-                        self.security
-                            .accept(connection, ClientCertificates::None)
-                            .await
-                    }
-                }
-            };
-            let Ok(Ok((secured, subject))) = timeout(HANDSHAKE_TIMEOUT, handshake).await else {
-                self.security.metrics.handshakes_failed.inc();
+            let Some((secured, subject)) =
+                accept_tls(&self.security, listener.as_ref(), connection).await
+            else {
                 return;
             };
             (connection, peer.has_certificate) = (secured, subject.is_some());

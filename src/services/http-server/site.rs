@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_cli_common::connect::Failure;
-use ottla_client::{Client, Credentials, LocalRoute, Login};
+use ottla_client::{Client, ClientError, Credentials, LocalRoute, Login};
 use ottla_config::{CertificateFiles, ClientCertificates, Config, Mechanism};
 use ottla_schema_budget::MemoryBudget;
 use ottla_security::tls::local_config;
 use ottla_server::Context;
+
+use crate::auth::Authorization;
 
 /// What the HTTP services need from the running broker.
 #[derive(Clone, Copy)]
@@ -141,6 +143,35 @@ impl Site {
         } else {
             scram
         }
+    }
+
+    /// Connects to the broker with a caller's verified credentials, or anonymously.
+    pub async fn connect_as(
+        &self,
+        caller: Option<&Authorization>,
+        timeout: Duration,
+    ) -> Result<Client, Failure> {
+        let Some(caller) = caller else {
+            return self.connect(None, timeout).await;
+        };
+        let mechanisms = match caller.user {
+            Some(_) => self.password_mechanisms(),
+            None => vec![Mechanism::OauthBearer],
+        };
+        let mut failure = Failure::Usage("This broker does not accept passwords.".to_owned());
+        for mechanism in mechanisms {
+            let login = Login {
+                mechanism,
+                user: caller.user.clone().unwrap_or_default(),
+                secret: caller.secret.clone(),
+                token_file: None,
+            };
+            match self.connect(Some(&login), timeout).await {
+                Err(denied @ Failure::Client(ClientError::Denied { .. })) => failure = denied,
+                outcome => return outcome,
+            }
+        }
+        Err(failure)
     }
 
     /// Connects to the broker as a signed-in user, or anonymously if `login` is `None`.

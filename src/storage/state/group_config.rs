@@ -26,6 +26,16 @@ pub const STRICT_RECORD_LIMIT: &str = "share.record.limit.strict";
 /// The name of the config that declares a share group as one for which retention waits.
 pub const RETENTION_HOLD: &str = "share.retention.hold";
 
+/// The name of the config that identifies the topic and the selector of an AMQP subscription.
+#[doc(hidden)]
+pub const SUBSCRIPTION_ID: &str = "share.subscription.id";
+/// The configs with which a share group behaves as JMS applications expect.
+#[doc(hidden)]
+pub const JMS_CONFIGS: [(&str, &str); 3] = [
+    ("share.isolation.level", "read_committed"),
+    ("share.ordering", "key"),
+    ("share.schedule.enable", "true"),
+];
 /// The name of the only task assignor of streams groups.
 pub const STICKY_ASSIGNOR: &str = "sticky";
 /// The names of the broker configs that limit what groups can do.
@@ -350,9 +360,14 @@ pub fn find(name: &str) -> Option<&'static Definition> {
 #[must_use]
 pub fn is_hidden_by_default(name: &str) -> bool {
     name.ends_with(".assignor.offload.enable")
-        || [ACCEPTABLE_LAG, TASK_OFFSET_INTERVAL, WARMUPS]
-            .iter()
-            .any(|it| name.ends_with(it))
+        || [
+            ACCEPTABLE_LAG,
+            TASK_OFFSET_INTERVAL,
+            WARMUPS,
+            SUBSCRIPTION_ID,
+        ]
+        .iter()
+        .any(|it| name.ends_with(it))
 }
 
 /// Returns whether a group config needs cluster version 15.

@@ -6,6 +6,7 @@
 
 #[cfg(feature = "jemalloc")]
 mod allocator;
+mod amqp;
 mod certificates;
 pub mod cluster;
 pub mod completion;

@@ -1,5 +1,6 @@
 //! `ottla serve`: runs a broker until it receives a stop signal.
 
+use crate::amqp::Amqp;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -161,9 +162,16 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
         limit: raise_descriptor_limit(),
         has_peers: !config.cluster.seeds.is_empty(),
     };
-    config.limits.connections = fit_connections(config.limits.connections, budget);
+    let amqp_connections = reserve_amqp_connections(&mut config, budget);
+    config.limits.connections = fit_connections(
+        config.limits.connections,
+        budget.connections_max() - amqp_connections,
+    );
     let mut options = disk_options(&config);
-    options.open_files = budget.cached_files(options.open_files, config.limits.connections);
+    options.open_files = budget.cached_files(
+        options.open_files,
+        config.limits.connections.saturating_add(amqp_connections),
+    );
     let store = ottla_bucket_backends::check_outside(&config.storage, &config.broker.data_dir)
         .and_then(|()| ottla_bucket_backends::open(&config.storage));
     let store = match store {
@@ -221,7 +229,7 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
             return stop_broker(broker, Exit::Failed).await;
         }
     };
-    let (registry, gateway) = match open_http_ports(&broker, &config).await {
+    let (registry, gateway, amqp) = match open_ports(&broker, &config).await {
         Ok(ports) => ports,
         Err(error) => {
             tracing::error!(%error, "could not start the broker");
@@ -237,6 +245,7 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
     let ports = [
         ("registry", registry.as_ref().map(|it| it.address)),
         ("gateway", gateway.as_ref().map(Gateway::address)),
+        ("amqp", amqp.address()),
     ];
     announce(&broker, ports, started);
     let stop = async {
@@ -272,7 +281,8 @@ async fn serve(mut config: Config, loggers: Arc<dyn Loggers>) -> Exit {
     drop((links, tables));
     tokio::join!(
         OptionFuture::from(registry.map(OpenPort::close)),
-        OptionFuture::from(gateway.map(Gateway::close))
+        OptionFuture::from(gateway.map(Gateway::close)),
+        amqp.close()
     );
     stop_broker(broker, exit).await
 }
@@ -295,13 +305,14 @@ fn start_console(broker: &Broker, config: &Config) -> std::io::Result<()> {
     })
 }
 
-async fn open_http_ports(
+async fn open_ports(
     broker: &Broker,
     config: &Config,
-) -> std::io::Result<(Option<OpenPort>, Option<Gateway>)> {
+) -> std::io::Result<(Option<OpenPort>, Option<Gateway>, Amqp)> {
     let broker = local_broker(broker);
     let registry = ottla_registry::start(broker, config).await?;
-    Ok((registry, Gateway::start(broker, config).await?))
+    let gateway = Gateway::start(broker, config).await?;
+    Ok((registry, gateway, Amqp::start(broker, config).await?))
 }
 
 async fn stop_broker(broker: Broker, exit: Exit) -> Exit {
@@ -338,7 +349,7 @@ fn system_env(disk: Arc<MmapDisk>, own_address: String) -> Env {
 
 /// Prints the ready line, which signals that clients can connect. It is the broker's only output on
 /// stdout.
-fn announce(broker: &Broker, ports: [(&str, Option<SocketAddr>); 2], started: Instant) {
+fn announce(broker: &Broker, ports: [(&str, Option<SocketAddr>); 3], started: Instant) {
     let admin = broker
         .admin_address()
         .map(|address| format!(" admin={address}"))
@@ -403,10 +414,21 @@ fn raise_descriptor_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
+/// Returns the descriptors of the AMQP port. It takes more than half only if Kafka clients leave them.
+fn reserve_amqp_connections(config: &mut Config, budget: DescriptorBudget) -> u32 {
+    if config.amqp.listen.is_none() {
+        return 0;
+    }
+    let all = budget.connections_max();
+    let most = (all / 2).max(all.saturating_sub(config.limits.connections));
+    config.amqp.connections = config.amqp.connections.min(most);
+    config.amqp.connections
+}
+
 /// Returns the configured connection limit, reduced if there are too few file descriptors. The
 /// broker rejects connections beyond this limit.
-fn fit_connections(configured: u32, budget: DescriptorBudget) -> u32 {
-    let fitting = budget.connections_max().min(configured);
+fn fit_connections(configured: u32, descriptors: u32) -> u32 {
+    let fitting = descriptors.min(configured);
     if fitting < configured {
         tracing::warn!(
             configured,

@@ -21,7 +21,7 @@ use self::terminal::{Event, Terminal};
 const DEFAULT_LIMIT: usize = 10;
 const KEYS: &str = "q quit   t topics   c clients   g groups   a all";
 
-/// Show the busiest topics, clients and consumer groups, live.
+/// Show the busiest topics, clients, consumer groups and AMQP links, live.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla top\n  ottla top --once --limit 3\n  ottla top --format \

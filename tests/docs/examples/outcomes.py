@@ -154,6 +154,22 @@ def rides(evidence: Evidence) -> str:
     return f"{len(requests)} requests gave {len(prices)} prices, once each"
 
 
+def parcels(evidence: Evidence) -> str:
+    def by_parcel(lines: list[str]) -> list[str]:
+        """Keeps the order of each parcel's scans."""
+        return sorted(lines, key=lambda it: it.partition(",")[0])
+
+    scans = by_parcel((EXAMPLES / "parcels/scans.csv").read_text().splitlines())
+    expect("the history", by_parcel((evidence.files / "history.csv").read_text().splitlines()), scans)
+
+    # A send that is repeated after a failover has the same id.
+    records = evidence.records("example.parcels")
+    unique = {dict(it.headers())["message-id"]: it for it in records}.values()
+    stored = [b",".join((it.key(), dict(it.headers())["depot"], it.value())).decode() for it in unique]
+    expect("the topic", by_parcel(stored), scans)
+    return f"{len(records)} records gave {len(scans)} scans, once each and in order"
+
+
 def read_tables(data: Path, *tables: str) -> list[Any]:
     """Starts the example's PostgreSQL server again, and returns the rows of each table."""
     server = EXAMPLES / "sales/temporary-postgres"

@@ -1,7 +1,9 @@
 //! Decides which config changes can lose records.
 
 use ottla_cli_common::quantity::{format_duration, format_size};
-use ottla_state::group_config::{DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, RETENTION_HOLD};
+use ottla_state::group_config::{
+    DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, RETENTION_HOLD, SUBSCRIPTION_ID,
+};
 use ottla_state::tables;
 use ottla_state::topic_config::tiering::{BACKUP_ENABLE, REMOTE_ENABLE};
 use ottla_state::topic_config::{
@@ -26,11 +28,12 @@ pub(super) const TOPIC_CONFIGS: [&str; 11] = [
 ];
 
 /// The group configs that decide which jobs are kept.
-pub(super) const GROUP_CONFIGS: [&str; 4] = [
+pub(super) const GROUP_CONFIGS: [&str; 5] = [
     DEAD_LETTER_COPY,
     DEAD_LETTER_TOPIC,
     RECORD_TTL,
     RETENTION_HOLD,
+    SUBSCRIPTION_ID,
 ];
 
 /// A way in which a topic keeps less than before. An old limit of `None` is unlimited.
@@ -174,6 +177,9 @@ pub(super) fn group_loss(
             format!("let retention delete the jobs of queue {group}")
         }
         DEAD_LETTER_TOPIC if becomes("") => format!("discard the jobs of queue {group} that fail"),
+        SUBSCRIPTION_ID if !new.is_empty() && old != Some(new) => {
+            format!("let its next AMQP consumer replace subscription {group}")
+        }
         DEAD_LETTER_COPY if becomes("false") => {
             format!("omit keys and values from the dead letters of queue {group}")
         }

@@ -68,6 +68,8 @@ impl BrokerComponents {
             throttle: server::throttle::Throttle::default(),
             loggers: std::sync::OnceLock::new(),
             tables: std::sync::OnceLock::new(),
+            amqp: std::sync::OnceLock::new(),
+            multiplex_slots: Arc::default(),
             links: Arc::clone(&self.partitions.links),
             broker_configs: server::configs::broker_configs(
                 config,

@@ -50,8 +50,8 @@ pub(crate) struct Acquisition {
     pub(crate) batches: Vec<(BatchRef, i64)>,
     /// Whether this is one record's last delivery.
     pub(crate) is_last_delivery: bool,
-    records: i64,
-    bytes: usize,
+    pub(super) records: i64,
+    pub(super) bytes: usize,
 }
 
 impl Acquisition {
@@ -61,7 +61,7 @@ impl Acquisition {
             .is_some_and(|(batch, _)| *batch == span.batch)
     }
 
-    fn add(&mut self, span: &Span, range_records: i64) {
+    pub(super) fn add(&mut self, span: &Span, range_records: i64) {
         let is_same_batch = self.is_in_last_batch(span);
         self.records += span.len();
         match self.batches.last_mut() {
@@ -94,7 +94,7 @@ impl Delivery {
         self.members
             .entry(fetcher.member)
             .or_insert(FIRST_ORDERED_RECORDS);
-        if fetcher.holder != fetcher.member {
+        if fetcher.holder != fetcher.member || fetcher.kind == LockKind::Prefetched {
             self.relays.insert(fetcher.member);
         }
     }
@@ -103,6 +103,7 @@ impl Delivery {
     pub(crate) fn leave(&mut self, member: MemberId) {
         self.members.remove(&member);
         self.relays.remove(&member);
+        self.prefetchers.remove(member);
     }
 
     /// Returns how many more of `records` a holder may lock, so that the others also get work.
@@ -115,11 +116,14 @@ impl Delivery {
 
     /// Returns how many more records a holder may lock.
     pub(crate) fn lock_allowance(&self, fetcher: Fetcher) -> i64 {
+        if fetcher.kind == LockKind::Prefetched {
+            return self.prefetch_allowance(fetcher.holder);
+        }
         let own = self.fair_share(fetcher, self.config.record_locks);
-        own.min(self.config.record_locks - self.window.counts.locked)
+        own.min(self.config.record_locks - self.window.counts.limited_locks())
     }
 
-    fn has_one_delivery_left(&self, span: &Span) -> bool {
+    pub(super) fn has_one_delivery_left(&self, span: &Span) -> bool {
         span.deliveries >= self.config.delivery_limit - 1
     }
 
@@ -139,7 +143,7 @@ impl Delivery {
     ) -> Acquisition {
         let (mut taken, counts) = (Acquisition::default(), self.window.counts);
         let (member, mut allowance) = (fetcher.member, self.lock_allowance(fetcher));
-        if self.rules().is_ordered {
+        if self.rules().is_ordered && fetcher.kind != LockKind::Prefetched {
             // Only one record of each key is available, so a member that took them all would leave
             // the others idle.
             allowance = allowance.min(self.fair_share(fetcher, counts.ready + counts.locked));
@@ -158,7 +162,7 @@ impl Delivery {
 
         while taken.records < allowance
             && !self.awaits_commit()
-            && let Some(span) = self.window.first_ready()
+            && let Some(span) = self.next_for(fetcher.holder, now)
         {
             if span.has_expired(now.wall) {
                 self.fail(span, DeadLetterCause::Expired);
@@ -186,6 +190,7 @@ impl Delivery {
                     .split(span, span.first + allowance - taken.records)
             };
             self.window.put(locked);
+            self.offer_follower(&locked, now);
             taken.add(&locked, limits.range_records);
             (self.has_acquired, self.last_acquisition) = (true, now.moment);
         }

@@ -33,6 +33,7 @@ impl Delivery {
     pub(crate) fn rescan(&mut self) {
         (self.cursor, self.rescans) = (self.start(), self.rescans + 1);
         self.keys.clear();
+        self.prefetchers.restart_all();
         let window = std::mem::take(&mut self.window);
         for span in window.iter().filter(|it| !it.is_waiting()) {
             let key = span.key.filter(|_| self.rules().is_ordered);

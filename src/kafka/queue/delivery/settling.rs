@@ -82,7 +82,7 @@ impl Delivery {
                 AckType::Undo => self.undo(span),
                 AckType::Renew => {
                     if lock.kind == LockKind::Inherited {
-                        lock.kind = LockKind::Transferable;
+                        lock.kind = self.transferable_kind(lock.holder);
                     }
                     let until = self.lock_deadline(now);
                     self.window
@@ -158,6 +158,10 @@ impl Delivery {
         match span.lock().map(|it| it.kind) {
             // Its holder may have finished it, and been unable to tell this leader.
             Some(LockKind::Inherited) => self.undo(span),
+            // Only the AMQP port can tell whether a last delivery has failed by itself.
+            Some(LockKind::Prefetched) if span.deliveries >= self.config.delivery_limit => {
+                self.undo(span)
+            }
             _ => self.retry(span, delay_ms, now),
         }
     }
@@ -197,7 +201,7 @@ impl Delivery {
         push_range(&mut self.changes.unfinished, span.offsets(), state);
     }
 
-    fn finish(&mut self, span: Span, outcome: Outcome) {
+    pub(super) fn finish(&mut self, span: Span, outcome: Outcome) {
         self.window.put(span.with_phase(Phase::Settling));
         push_range(&mut self.changes.finished, span.offsets(), outcome);
     }

@@ -1,3 +1,5 @@
+mod prefetch;
+
 use std::ops::Range;
 
 use ottla_protocol::error_code::ErrorCode;

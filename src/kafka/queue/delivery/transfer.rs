@@ -28,7 +28,7 @@ impl Delivery {
             let Some(lock) = span.lock() else { continue };
             let until = match lock.kind {
                 // Its holder cannot renew it while the partition has no leader.
-                LockKind::Transferable => self.lock_deadline(now),
+                LockKind::Transferable | LockKind::Prefetched => self.lock_deadline(now),
                 LockKind::Local | LockKind::Inherited => lock.until,
             };
             let transferred = TransferredLock {

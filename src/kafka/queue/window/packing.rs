@@ -50,7 +50,7 @@ fn to_fields(span: &Span) -> Fields {
             it.until.0.cast_signed(),
             it.holder.0.cast_signed(),
         ),
-        Phase::Dead(cause) => (7 + cause as i64, 0, 0),
+        Phase::Dead(cause) => (8 + cause as i64, 0, 0),
     };
     [
         code | span.key.map_or(0, |_| HAS_KEY) | span.expires.map_or(0, |_| HAS_EXPIRY),
@@ -111,10 +111,11 @@ fn from_fields(fields: Fields) -> Span {
             4 => locked(LockKind::Local),
             5 => locked(LockKind::Transferable),
             6 => locked(LockKind::Inherited),
-            7 => Phase::Dead(DeadLetterCause::Rejected),
-            8 => Phase::Dead(DeadLetterCause::DeliveryLimit),
-            9 => Phase::Dead(DeadLetterCause::Expired),
-            10 => Phase::Dead(DeadLetterCause::InvalidSchedule),
+            7 => locked(LockKind::Prefetched),
+            8 => Phase::Dead(DeadLetterCause::Rejected),
+            9 => Phase::Dead(DeadLetterCause::DeliveryLimit),
+            10 => Phase::Dead(DeadLetterCause::Expired),
+            11 => Phase::Dead(DeadLetterCause::InvalidSchedule),
             _ => Phase::Dead(DeadLetterCause::Unreadable),
         },
     }

@@ -144,6 +144,20 @@ impl Pages {
         self.pages.values().flat_map(|it| it.spans().into_owned())
     }
 
+    /// Iterates over the spans that begin at or after `first`.
+    pub(super) fn iter_from(&self, first: i64) -> impl Iterator<Item = Span> {
+        let key = self
+            .pages
+            .range(..=first)
+            .next_back()
+            .map_or(first, |it| *it.0);
+        let spans = self
+            .pages
+            .range(key..)
+            .flat_map(|it| it.1.spans().into_owned());
+        spans.skip_while(move |it| it.first < first)
+    }
+
     pub(super) fn first_ready(&self) -> Option<Span> {
         let spans = self.pages[self.indexes.ready.first()?].spans();
         spans.iter().find(|it| it.phase == Phase::Ready).copied()

@@ -16,7 +16,12 @@ fn any_span() -> impl Strategy<Value = Span> {
         let (holder, until) = (MemberId(key.unwrap_or(1)), Moment(u64::MAX));
         let mut phases = vec![Phase::Ready, Phase::Settling];
         phases.extend([Phase::Delayed, Phase::Blocked].map(|it| it(Timestamp(due))));
-        let kinds = [LockKind::Local, LockKind::Transferable, LockKind::Inherited];
+        let kinds = [
+            LockKind::Local,
+            LockKind::Transferable,
+            LockKind::Inherited,
+            LockKind::Prefetched,
+        ];
         phases.extend(kinds.map(|kind| {
             Phase::Locked(Lock {
                 holder,

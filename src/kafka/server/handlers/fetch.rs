@@ -173,10 +173,19 @@ pub(super) fn bytes_max(call: &Call) -> usize {
         .buckets(Quota::FetchedBytes)
         .map(|bucket| bucket.per_second() as usize)
         .min();
-    call.context
+    let most = call
+        .context
         .limits
         .fetch_bytes
-        .min(by_quota.unwrap_or(usize::MAX))
+        .min(by_quota.unwrap_or(usize::MAX));
+    match call
+        .session
+        .is_multiplexed
+        .load(std::sync::atomic::Ordering::Relaxed)
+    {
+        true => most.min(crate::multiplex_limits::RESPONSE_BYTES_MAX),
+        false => most,
+    }
 }
 
 struct Fetch {

@@ -6,6 +6,7 @@ pub mod fetch;
 pub mod heartbeat;
 pub mod offsets;
 pub mod queues;
+pub mod receive;
 mod session;
 pub(super) mod subscriptions;
 

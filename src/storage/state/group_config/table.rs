@@ -246,6 +246,13 @@ pub static DEFINITIONS: &[Definition] = &[
             "The session timeout of share group members.",
         ),
     ),
+    define(
+        "share.subscription.id",
+        ConfigType::String,
+        "",
+        Validator::Any,
+        "Identifies the topic and the selector of an AMQP subscription. The AMQP port sets it.",
+    ),
     with_default(
         "group.streams.acceptable.recovery.lag",
         define(

@@ -57,6 +57,9 @@ impl ClusterVersion {
     /// Adds tenants and views.
     #[doc(hidden)]
     pub const TENANTS: Self = Self(17);
+    /// Adds the AMQP port, and the ids of its subscriptions.
+    #[doc(hidden)]
+    pub const AMQP: Self = Self(17);
     /// The highest cluster version that this binary supports. The `next-level` test feature adds
     /// one to simulate a future release.
     pub const NEWEST: Self =

@@ -86,6 +86,12 @@ impl ClusterMetadata {
             let enabled = self.level.require(ClusterVersion::CLIENT_APIS, name);
             enabled.map_err(|why| ControllerError::new(ErrorKind::InvalidConfig, why))?;
         }
+        if settings.values.contains_key(group_config::SUBSCRIPTION_ID) {
+            let enabled = self
+                .level
+                .require(ClusterVersion::AMQP, group_config::SUBSCRIPTION_ID);
+            enabled.map_err(|why| ControllerError::new(ErrorKind::InvalidConfig, why))?;
+        }
         let present = self.queues.settings(group);
         if present.map_or(settings.values.is_empty(), |it| *it == settings) {
             return Ok(Vec::new());

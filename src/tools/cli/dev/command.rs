@@ -31,9 +31,10 @@ const SLOW_START: Duration = Duration::from_secs(15);
 /// Starts each broker as a separate process, waits until all are ready, and prints how to connect
 /// and where the logs are. Broker 1 uses the ports 9092 (Kafka), 9192 (inter-broker) and 9644
 /// (console and metrics); each further broker uses the next higher ports. Broker 1 also uses 8081
-/// (schema registry) and 8082 (HTTP gateway) if they are free, and the other brokers use any free
-/// ports for these. Environment variables such as OTTLA_LOG_LEVEL=warn configure all brokers. Unless
-/// OTTLA_STORAGE_URL is set, the subdirectory `storage` of the data directory is the object store.
+/// (schema registry), 8082 (HTTP gateway) and 5672 (AMQP) if they are free, and the other brokers use
+/// any free ports for these. Environment variables such as OTTLA_LOG_LEVEL=warn configure all
+/// brokers. Unless OTTLA_STORAGE_URL is set, the subdirectory `storage` of the data directory is the
+/// object store.
 #[derive(Debug, clap::Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -51,7 +52,7 @@ pub struct Args {
     #[arg(short, long, value_name = "BROKERS", default_value_t = 3, value_parser = value::number(1, BROKERS_MAX))]
     number: u16,
     /// The Kafka port of broker 1. Its inter-broker port is 100 higher, and its metrics port is 552
-    /// higher. The ports of its registry and its gateway are 1011 and 1010 lower.
+    /// higher. The ports of its registry, its gateway and AMQP are 1011, 1010 and 3420 lower.
     #[arg(long, value_name = "PORT", default_value_t = 9092, value_parser = value::number(1, u16::MAX))]
     port: u16,
     /// The directory for broker data, with one subdirectory per broker. Defaults to a temporary

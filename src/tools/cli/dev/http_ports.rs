@@ -1,22 +1,24 @@
-//! Chooses the addresses of the schema registry and the gateway in a local cluster.
+//! Chooses the addresses of the schema registry, the gateway and the AMQP port in a local cluster.
 
 use std::net::{Ipv4Addr, TcpListener};
 
 use ottla_cli_common::connect::DEFAULT_PORT;
 
-/// The environment variables of the two addresses, each with the port that `auto` stands for.
-const PORTS: [(&str, u16); 2] = [
+/// The environment variables of the addresses, each with its usual port.
+const PORTS: [(&str, u16); 3] = [
     ("OTTLA_REGISTRY_LISTEN", 8081),
     ("OTTLA_GATEWAY_LISTEN", 8082),
+    ("OTTLA_AMQP_LISTEN", AMQP_PORT),
 ];
+const AMQP_PORT: u16 = 5672;
 const ANY_PORT: &str = "127.0.0.1:0";
 
-/// The values of `registry.listen` and `gateway.listen` for broker 1.
-pub(super) struct HttpPorts([String; 2]);
+/// The values of `registry.listen`, `gateway.listen` and `amqp.listen` for broker 1.
+pub(super) struct HttpPorts([String; 3]);
 
 impl Default for HttpPorts {
     fn default() -> Self {
-        Self([ANY_PORT; 2].map(str::to_owned))
+        Self([ANY_PORT; 3].map(str::to_owned))
     }
 }
 
@@ -43,7 +45,7 @@ impl HttpPorts {
                 .filter(is_free);
             std::env::var(variable).unwrap_or_else(|_| match port {
                 // The broker knows whether the data is from a release that had no such port.
-                Some(port) if port == default => "auto".to_owned(),
+                Some(port) if port == default && port != AMQP_PORT => "auto".to_owned(),
                 Some(port) => format!("127.0.0.1:{port}"),
                 None => ANY_PORT.to_owned(),
             })
@@ -56,6 +58,7 @@ impl HttpPorts {
         PORTS
             .iter()
             .zip(&self.0)
+            .filter(|it| it.0.1 != AMQP_PORT || cfg!(feature = "amqp"))
             .map(move |((variable, _), first)| {
                 let address = if broker == 1 || first.is_empty() {
                     first
@@ -84,17 +87,22 @@ pub(super) fn keep_addresses(environment: &mut [(&str, String)], ready_line: &st
 /// Returns the lines of the welcome message that have the URLs from the brokers' ready lines.
 pub(super) fn urls<'a>(ready_lines: impl Iterator<Item = &'a str> + Clone) -> String {
     let mut text = String::new();
-    for (field, name) in [("registry", "schema registry"), ("gateway", "HTTP gateway")] {
+    let ports = [
+        ("registry", "schema registry", "http"),
+        ("gateway", "HTTP gateway", "http"),
+        ("amqp", "AMQP 1.0 and JMS", "amqp"),
+    ];
+    for (field, name, scheme) in ports {
         let tls = std::env::var(format!("OTTLA_{}_TLS", field.to_uppercase()));
-        let scheme = if tls.is_ok_and(|it| it.eq_ignore_ascii_case("true")) {
-            "https"
+        let secure = if tls.is_ok_and(|it| it.eq_ignore_ascii_case("true")) {
+            "s"
         } else {
-            "http"
+            ""
         };
         let words = ready_lines.clone().flat_map(|line| line.split(' '));
         let addresses = words.filter_map(|word| word.strip_prefix(field)?.strip_prefix('='));
         let urls: Vec<_> = addresses
-            .map(|address| format!("{scheme}://{address}"))
+            .map(|address| format!("{scheme}{secure}://{address}"))
             .collect();
         text += &match urls.split_first() {
             None => continue,
@@ -117,8 +125,14 @@ mod tests {
         let chosen = HttpPorts::choose(taken.local_addr().unwrap().port() + (DEFAULT_PORT - 8081));
         assert_eq!(chosen.0[0], ANY_PORT);
 
-        let ports = HttpPorts(["auto".to_owned(), String::new()]);
-        let of = |broker| ports.environment(broker).map(|it| it.1).collect::<Vec<_>>();
+        let ports = HttpPorts(["auto".to_owned(), String::new(), String::new()]);
+        let of = |broker| {
+            ports
+                .environment(broker)
+                .take(2)
+                .map(|it| it.1)
+                .collect::<Vec<_>>()
+        };
         assert_eq!([of(1), of(2)], [["auto", ""], [ANY_PORT, ""]]);
     }
 

@@ -158,7 +158,7 @@ fn gateway(config: &Config, network: &Network) -> Option<Finding> {
     })
 }
 
-/// HTTP clients send the password itself, whichever SASL mechanisms are enabled.
+/// HTTP and AMQP clients send the password itself, whichever SASL mechanisms are enabled.
 fn cleartext_http(config: &Config, network: &Network) -> Vec<Finding> {
     let has_sasl = config
         .kafka
@@ -176,6 +176,7 @@ fn cleartext_http(config: &Config, network: &Network) -> Vec<Finding> {
             config.gateway.listen.address(),
             config.gateway.tls,
         ),
+        ("amqp", config.amqp.listen.as_ref(), config.amqp.tls),
     ];
     let warning = |(section, listen, has_tls): (&str, Option<&HostPort>, bool)| {
         let listen = listen.filter(|it| has_sasl && !has_tls && network.is_public(it))?;

@@ -96,6 +96,13 @@ pub(super) async fn gather(broker: &LocalBroker, config: &Config, patience: Dura
             .clone()
             .map(|address| ("admin.listen", address)),
     );
+    listen.extend(
+        config
+            .amqp
+            .listen
+            .clone()
+            .map(|address| ("amqp.listen", address)),
+    );
     // With `auto`, a broker starts even if the port is taken, and may not open it at all.
     for (key, http) in [
         ("registry.listen", &config.registry.listen),

@@ -13,6 +13,7 @@ use tracing_subscriber::EnvFilter;
 /// The crates that log.
 const CRATES: &[&str] = &[
     "openraft",
+    "ottla_amqp",
     "ottla_archiver",
     "ottla_broker",
     "ottla_bucket",

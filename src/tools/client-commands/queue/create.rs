@@ -12,6 +12,7 @@ use ottla_cli_common::output::{print_json, print_text};
 use ottla_cli_common::{notice, value};
 use ottla_client::Client;
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
+use ottla_state::group_config::JMS_CONFIGS;
 use ottla_state::topic_config::Values;
 use serde_json::{Map, json};
 
@@ -52,6 +53,10 @@ pub struct Args {
     /// The maximum number of deliveries of a record (share.delivery.count.limit).
     #[arg(long, value_name = "COUNT", value_parser = value::number(1, i16::MAX))]
     max_deliveries: Option<i16>,
+    /// Use the settings of a queue that the AMQP port creates: one partition, ten deliveries,
+    /// order by key, schedules, and read_committed.
+    #[arg(long)]
+    jms: bool,
     /// The number of partitions if the topic is created (default: the broker's setting).
     #[arg(short, long, value_parser = value::number(1, i32::MAX))]
     partitions: Option<i32>,
@@ -89,7 +94,12 @@ impl Args {
                 self.max_deliveries.map(|it| it.to_string()),
             ),
         ];
-        let mut configs = Values::from_iter(self.config.clone());
+        let jms = JMS_CONFIGS
+            .into_iter()
+            .chain([("share.delivery.count.limit", "10")])
+            .filter(|_| self.jms);
+        let mut configs: Values = jms.map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
+        configs.extend(self.config.clone());
         for (name, value) in flags {
             configs.extend(value.map(|value| (name.to_owned(), value)));
         }
@@ -101,7 +111,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let new = NewQueue {
         group: args.group.clone(),
         topic: args.source_topic()?,
-        partitions: args.partitions,
+        partitions: args.partitions.or(args.jms.then_some(1)),
         configs: args.group_configs(),
         holds_retention: !args.no_retention_hold,
     };

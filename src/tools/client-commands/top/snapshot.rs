@@ -3,11 +3,13 @@
 use ottla_admin_client::activity::{
     self, ClientActivity, ClusterActivity, GroupActivity, TopicActivity, Traffic,
 };
+use ottla_admin_client::amqp::{self, AmqpClients};
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::host::units::now_ms;
 use ottla_cli_common::times::format_time;
 use ottla_client::Client;
 use ottla_protocol::api::ApiKey;
+use ottla_protocol::messages::amqp::AmqpLink;
 use ottla_state::metadata::names::is_internal;
 use serde_json::{Value, json};
 
@@ -24,13 +26,21 @@ pub(super) struct Snapshot {
     clients: Option<Vec<ClientActivity>>,
     groups: Vec<(String, GroupActivity)>,
     has_all_groups: bool,
+    /// Only users who may describe the cluster see them.
+    amqp: Option<AmqpClients>,
 }
 
 impl Snapshot {
     pub(super) async fn fetch(client: &mut Client, with_internal: bool) -> Result<Self, Failure> {
         let activity = Box::pin(activity::cluster(client)).await?;
         if activity.topics.has_rates {
-            return Ok(Self::new(activity, client.brokers().len(), with_internal));
+            let amqp = Box::pin(amqp::clients(client, &activity.missing_brokers))
+                .await
+                .ok();
+            return Ok(Self {
+                amqp,
+                ..Self::new(activity, client.brokers().len(), with_internal)
+            });
         }
         let supported = client.any().await?.version(ApiKey::OttlaDescribeActivity);
         Err(match supported {
@@ -73,6 +83,7 @@ impl Snapshot {
             clients,
             groups,
             has_all_groups: activity.has_all_groups,
+            amqp: None,
         }
     }
 
@@ -97,6 +108,17 @@ impl Snapshot {
                 figures::throughput(total.fetched_records, total.fetched_bytes),
             ),
         ];
+        if let Some(amqp) = self.amqp.as_ref().filter(|it| it.connections > 0) {
+            let counts = [
+                (amqp.connections, "connection"),
+                (amqp.producers, "producer"),
+                (amqp.consumers, "consumer"),
+            ];
+            lines.push(format!(
+                "AMQP: {}",
+                counts.map(|it| counted(it.0, it.1)).join(", ")
+            ));
+        }
         if !self.missing_brokers.is_empty() {
             let ids: Vec<_> = self.missing_brokers.iter().map(i32::to_string).collect();
             let ids = ids.join(", ");
@@ -108,10 +130,10 @@ impl Snapshot {
         lines
     }
 
-    /// Returns the tables of topics, clients and groups, each with at most `limit` rows.
+    /// Returns the tables of topics, clients, groups and any AMQP links, each with at most `limit` rows.
     pub(super) fn tables(&self, limit: usize) -> Vec<Table> {
         let clients = self.clients.as_deref().unwrap_or_default();
-        vec![
+        let mut tables = vec![
             Table {
                 header: &[
                     "TOPIC",
@@ -151,7 +173,20 @@ impl Snapshot {
                 total_rows: self.groups.len(),
                 if_empty: "No consumer group has committed offsets.",
             },
-        ]
+        ];
+        tables.extend(
+            self.amqp
+                .iter()
+                .filter(|it| !it.links.is_empty())
+                .map(|amqp| Table {
+                    header: &["AMQP-CLIENT", "ROLE", "ADDRESS", "MESSAGES", "UNSETTLED"],
+                    name_columns: 3,
+                    rows: amqp.links.iter().take(limit).map(link_row).collect(),
+                    total_rows: amqp.producers + amqp.consumers,
+                    if_empty: "",
+                }),
+        );
+        tables
     }
 
     pub(super) fn json(&self, limit: usize) -> Value {
@@ -191,6 +226,7 @@ impl Snapshot {
             "clients": clients,
             "groups": groups.collect::<Vec<_>>(),
             "has_all_groups": self.has_all_groups,
+            "amqp": self.amqp.as_ref().map(|it| amqp_json(it, limit)),
         })
     }
 }
@@ -226,4 +262,39 @@ fn group_row((id, group): &(String, GroupActivity)) -> Vec<String> {
     };
     let rate = or_unknown(group.consumed_records.map(figures::message_rate));
     vec![id.clone(), topics, rate, figures::count(group.lag)]
+}
+
+fn link_row((_, link): &(i32, AmqpLink)) -> Vec<String> {
+    let address = or_unknown(Some(link.address.to_string()).filter(|it| !it.is_empty()));
+    let [messages, unsettled] =
+        [link.messages, link.unsettled].map(|it| figures::count(it.unsigned_abs()));
+    vec![
+        link.container_id.to_string(),
+        amqp::role(link).to_owned(),
+        address,
+        messages,
+        unsettled,
+    ]
+}
+
+fn amqp_json(clients: &AmqpClients, limit: usize) -> Value {
+    let links = clients.links.iter().take(limit).map(|(broker, link)| {
+        json!({
+            "broker": broker,
+            "container_id": &*link.container_id,
+            "user": &*link.user,
+            "host": &*link.client_host,
+            "role": amqp::role(link),
+            "address": &*link.address,
+            "messages": link.messages,
+            "unsettled": link.unsettled,
+        })
+    });
+    json!({
+        "connections": clients.connections,
+        "producers": clients.producers,
+        "consumers": clients.consumers,
+        "links": links.collect::<Vec<_>>(),
+        "missing_brokers": clients.missing_brokers,
+    })
 }

@@ -113,6 +113,10 @@ def acls(testbed: Testbed) -> None:
     allow(testbed, writer, f"--topic {QUEUE} --operation write")
     allow(testbed, reader, f"--consumer --topic {QUEUE} --group {QUEUE}")
     allow(testbed, groupless, f"--topic {QUEUE} --operation read")
+    # A queue without its dead-letter topic would discard failed messages.
+    creator = testbed.create_user("creator")
+    allow(testbed, creator, "--topic missing --operation all")
+    allow(testbed, creator, "--group missing --operation all")
 
     denied = (
         *((it, Connection.sender, QUEUE, "queue") for it in (nobody, reader)),
@@ -120,6 +124,7 @@ def acls(testbed: Testbed) -> None:
         *((it, Connection.receiver, QUEUE, "topic") for it in (nobody, writer)),
         (writer, Connection.sender, "missing", "queue"),
         (reader, Connection.receiver, "missing", "queue"),
+        (creator, Connection.sender, "missing", "queue"),
     )
     for user, attach, address, capability in denied:
         with testbed.connect(user) as connection:
