@@ -68,7 +68,7 @@ fn the_admin_api_is_advertised_only_to_ottlas_own_client() {
             .filter(|api| ApiKey::from_key(api.api_key).unwrap().is_extension())
             .count()
     };
-    assert_eq!((extensions("ottla"), extensions("librdkafka")), (17, 0));
+    assert_eq!((extensions("ottla"), extensions("librdkafka")), (20, 0));
 }
 
 #[test]
