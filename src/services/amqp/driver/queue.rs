@@ -22,6 +22,9 @@ use crate::service::LinkEntry;
 /// How long an acknowledgement is retried. It outlasts a failover.
 pub(super) const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The time between acknowledgements for which nothing waits. Each one is a replicated write.
+const ACKNOWLEDGE_INTERVAL: Duration = Duration::from_millis(10);
+
 /// When a share group is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lifetime {
@@ -54,6 +57,8 @@ struct Held {
 struct Batch {
     locks: Vec<(Acknowledgement, Lock)>,
     has_releases: bool,
+    /// Whether it finishes a record with a key, for which another consumer may wait.
+    has_keys: bool,
     confirmations: Vec<(u32, Outcome)>,
     waiters: Vec<oneshot::Sender<()>>,
 }
@@ -73,6 +78,7 @@ pub(super) struct QueueConsumer {
     next: Batch,
     /// The batch in flight, without its locks.
     sent: Option<Batch>,
+    next_batch_at: Instant,
     delivery_limit: i16,
     renew_at: Option<Instant>,
     needs_renewal: bool,
@@ -88,6 +94,13 @@ pub(super) struct QueueConsumer {
 }
 
 impl Batch {
+    fn is_awaited(&self) -> bool {
+        self.has_releases
+            || self.has_keys
+            || !self.confirmations.is_empty()
+            || !self.waiters.is_empty()
+    }
+
     fn push(&mut self, how: Acknowledgement, lock: Lock) {
         self.has_releases |= matches!(how, Acknowledgement::Release { .. } | Acknowledgement::Undo);
         self.locks.push((how, lock));
@@ -107,6 +120,7 @@ impl QueueConsumer {
             next_tag: 0,
             next: Batch::default(),
             sent: None,
+            next_batch_at: Instant::now(),
             delivery_limit: caller.group_config(&joined.reading.group).delivery_limit,
             renew_at: None,
             needs_renewal: false,
@@ -124,7 +138,8 @@ impl QueueConsumer {
     }
 
     fn take(&mut self, tag: u64, common: &mut Common) -> Option<Lock> {
-        let Held { lock, .. } = self.held.remove(&tag)?;
+        let Held { lock, has_key, .. } = self.held.remove(&tag)?;
+        self.next.has_keys |= has_key;
         self.tags.remove(&(lock.partition, lock.offset));
         self.entry.count_outcome();
         common.isolation.note_settled();
@@ -271,7 +286,7 @@ impl QueueConsumer {
     pub(super) fn pump(&mut self, common: &mut Common) -> Result<()> {
         let now = Instant::now();
         self.keep_locks(now, common)?;
-        self.acknowledge(common);
+        self.acknowledge(now, common);
         if !self.is_ending {
             self.acquire(now, common);
         }
@@ -313,9 +328,16 @@ impl QueueConsumer {
     }
 
     /// One batch is in flight, and the next collects the outcomes that arrive meanwhile.
-    fn acknowledge(&mut self, common: &Common) {
+    fn acknowledge(&mut self, now: Instant, common: &mut Common) {
         if self.sent.is_some() {
             return;
+        }
+        let is_urgent = self.next.is_awaited()
+            || self.is_ending
+            || self.needs_renewal
+            || common.protocol.is_draining(self.id);
+        if !is_urgent && now < self.next_batch_at && !self.next.locks.is_empty() {
+            return common.mark_at(self.id, self.next_batch_at);
         }
         if std::mem::take(&mut self.needs_renewal) {
             self.next.locks.extend(
@@ -333,7 +355,8 @@ impl QueueConsumer {
             Arc::clone(&common.caller),
             Arc::clone(self.reading()),
         );
-        let deadline = Instant::now() + ACKNOWLEDGE_TIMEOUT;
+        self.next_batch_at = now + ACKNOWLEDGE_INTERVAL;
+        let deadline = now + ACKNOWLEDGE_TIMEOUT;
         common.request(id, async move {
             Response::Acknowledged(caller.acknowledge(&reading, locks, deadline).await)
         });
