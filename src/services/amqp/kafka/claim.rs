@@ -1,7 +1,6 @@
 //! Claims a client id or a subscription at the broker that its name hashes to.
 
-use super::state::Claimed;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -10,8 +9,10 @@ use ottla_base::sync::Mutex;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::OttlaAmqpRequest;
 use ottla_protocol::messages::amqp::amqp_action;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::state::Claimed;
 use super::{Caller, Lane};
 use crate::access::stable_hash;
 
@@ -25,6 +26,7 @@ pub(crate) struct Claim(Arc<Caller>, Arc<Claimed>);
 
 impl Drop for Claim {
     fn drop(&mut self) {
+        self.1.is_dropped.store(true, SeqCst);
         self.0.claims.lock().remove(&self.1.owner);
         self.0.unclaim(&self.1);
     }
@@ -50,12 +52,13 @@ impl Caller {
             name,
             owner: self.service.random_number(),
             home: Mutex::default(),
+            is_dropped: false.into(),
         });
         let (claim, began) = (
             Claim(Arc::clone(self), Arc::clone(&claimed)),
             Instant::now(),
         );
-        while timeout(PATIENCE, self.is_taken(&claimed)).await == Ok(true) {
+        while timeout(PATIENCE, self.start_claim(&claimed)).await == Ok(Ok(true)) {
             if began.elapsed() >= PATIENCE {
                 return None;
             }
@@ -71,22 +74,35 @@ impl Caller {
         brokers.keys().nth(index.try_into().ok()?).copied()
     }
 
+    /// Runs [`Self::is_taken`] to its end, even if the caller stops waiting.
+    fn start_claim(self: &Arc<Self>, claimed: &Arc<Claimed>) -> oneshot::Receiver<bool> {
+        let (sender, receiver) = oneshot::channel();
+        let (caller, claimed) = (Arc::clone(self), Arc::clone(claimed));
+        self.service
+            .spawn(async move { _ = sender.send(caller.is_taken(&claimed).await) });
+        receiver
+    }
+
     /// Tries to claim the name.
-    async fn is_taken(&self, claimed: &Claimed) -> bool {
+    async fn is_taken(self: &Arc<Self>, claimed: &Claimed) -> bool {
         let Some(home) = self.home_of(claimed) else {
             return false;
         };
         let Ok(channel) = self.channel(home, Lane::Other).await else {
             return false;
         };
-        *claimed.home.lock() = (Some(home), Weak::new());
         let code = channel
             .call(&claimed.request(amqp_action::CLAIM))
             .await
             .map(|it| it.error_code)
             .ok();
-        if code == Some(ErrorCode::NONE) {
-            claimed.home.lock().1 = Arc::downgrade(&channel);
+        *claimed.home.lock() = match code {
+            Some(ErrorCode::NONE) => (Some(home), Arc::downgrade(&channel)),
+            _ => (Some(home), Weak::new()),
+        };
+        // The broker handles requests in any order, so only a release after the response is final.
+        if claimed.is_dropped.load(SeqCst) {
+            self.unclaim(claimed);
         }
         code == Some(ErrorCode::UNRELEASED_INSTANCE_ID)
     }
@@ -117,7 +133,7 @@ impl Caller {
                 } else if channel.upgrade().is_some_and(|it| it.is_usable()) {
                     continue;
                 }
-                renewals.push(caller.renew_claim(claimed));
+                renewals.push(caller.is_taken(claimed));
             }
             futures::stream::iter(renewals)
                 .buffer_unordered(64)
@@ -125,12 +141,5 @@ impl Caller {
                 .await;
             caller.is_renewing_claims.store(false, Relaxed);
         });
-    }
-
-    async fn renew_claim(self: &Arc<Self>, claimed: &Claimed) {
-        self.is_taken(claimed).await;
-        if !self.claims.lock().contains_key(&claimed.owner) {
-            self.unclaim(claimed);
-        }
     }
 }

@@ -1,7 +1,7 @@
 //! The group members, claims and transactional producers that a caller keeps.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Weak};
 
 use ottla_base::sync::Mutex;
@@ -30,6 +30,7 @@ pub(super) struct Claimed {
     pub(super) owner: u64,
     /// The broker that has the claim, and the connection that it depends on.
     pub(super) home: Mutex<(Option<i32>, Weak<Channel>)>,
+    pub(super) is_dropped: AtomicBool,
 }
 
 /// The number in a transactional id, which no other producer of this broker has meanwhile.
