@@ -35,7 +35,7 @@ pub(crate) use reading::{Fetched, Poll};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::Instant;
 pub(crate) use topic::{Entry, Topic};
-pub(crate) use transaction::{Writes, is_one_batch};
+pub(crate) use transaction::Writes;
 
 use crate::fault::Result;
 use crate::memory::Account;

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::producer::{Destination, require_config};
 use super::queue::ACKNOWLEDGE_TIMEOUT;
 use crate::fault::{Fault, Result, condition};
-use crate::kafka::{Acknowledgement, Caller, Lock, Reading, Topic, Writes, is_one_batch};
+use crate::kafka::{Acknowledgement, Caller, Lock, Reading, Topic, Writes};
 use crate::memory::{Account, Charge};
 use crate::message::{detached, record_bytes};
 use crate::protocol::{LinkId, Settlement};
@@ -159,7 +159,8 @@ pub(super) async fn commit(
         temporary,
         charges: _charges,
     } = work;
-    for (group, topic) in queues.iter().filter(|_| !is_one_batch(&writes)) {
+    let is_one_batch = caller.is_one_batch(&writes);
+    for (group, topic) in queues.iter().filter(|_| !is_one_batch) {
         let config = (
             "share.isolation.level=read_committed",
             caller.group_config(group).rules.is_read_committed,
@@ -179,7 +180,7 @@ pub(super) async fn commit(
     if join_all(renewals).await.contains(&false) {
         return Err(WriteError::Refused(lost_lock()));
     }
-    caller.write_atomically(writes).await?;
+    caller.write_atomically(writes, is_one_batch).await?;
     for (broker, address, payload) in temporary {
         // The rest is committed, and a temporary destination may vanish at any time.
         drop(

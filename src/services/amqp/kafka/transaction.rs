@@ -25,22 +25,37 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(20);
 /// The records of a transaction, by topic and partition.
 pub(crate) type Writes = BTreeMap<(String, i32), (Arc<Topic>, Vec<Record>)>;
 
-/// Returns whether the records are one batch, which is atomic without a Kafka transaction.
-pub(crate) fn is_one_batch(writes: &Writes) -> bool {
-    let bytes = writes.values().flat_map(|it| &it.1).map(record_bytes);
-    writes.len() == 1
-        && (writes.values().all(|it| it.1.len() == 1) || bytes.sum::<usize>() <= BATCH_BYTES)
-}
-
 impl Caller {
+    /// Returns the size at which a batch for a topic is full.
+    fn batch_bytes(&self, topic: &Topic) -> usize {
+        let controller = &self.service.context.controller;
+        let most = controller.read(|it| {
+            Some(
+                controller
+                    .topic_config(it, &it.topic_by_id(topic.id)?.configs)
+                    .max_message_bytes,
+            )
+        });
+        most.and_then(|it| usize::try_from(it).ok())
+            .map_or(BATCH_BYTES, |it| it.min(BATCH_BYTES))
+    }
+
+    /// Returns whether the records are one batch, which is atomic without a Kafka transaction.
+    pub(crate) fn is_one_batch(&self, writes: &Writes) -> bool {
+        let fits = |(topic, records): &(Arc<Topic>, Vec<Record>)| {
+            records.len() == 1
+                || records.iter().map(record_bytes).sum::<usize>() <= self.batch_bytes(topic)
+        };
+        writes.len() == 1 && writes.values().all(fits)
+    }
+
     /// Returns once all records are visible to consumers.
     pub(crate) async fn write_atomically(
         self: &Arc<Self>,
         mut writes: Writes,
+        is_one_batch: bool,
     ) -> Result<(), WriteError> {
-        if is_one_batch(&writes)
-            && let Some(((_, partition), (topic, records))) = writes.pop_first()
-        {
+        if is_one_batch && let Some(((_, partition), (topic, records))) = writes.pop_first() {
             let (sender, receiver) = oneshot::channel();
             let done = Box::new(|outcome| drop(sender.send(outcome)));
             self.write(
@@ -133,11 +148,11 @@ impl Caller {
         for ((name, partition), (topic, records)) in writes {
             manager.add(client, name, vec![*partition]).await?;
             let sequence = sequences.1.entry((topic.id, *partition)).or_insert(0);
-            let mut batches: Vec<BatchBuilder> = Vec::new();
+            let (mut batches, batch_bytes) = (Vec::<BatchBuilder>::new(), self.batch_bytes(topic));
             for record in records {
                 if batches
                     .last()
-                    .is_none_or(|it| it.size_bytes() + record_bytes(record) > BATCH_BYTES)
+                    .is_none_or(|it| it.size_bytes() + record_bytes(record) > batch_bytes)
                 {
                     let attributes = Attributes {
                         transactional: true,
