@@ -233,7 +233,7 @@ async fn add_dead_letter_topic(
     name: &str,
     created: &mut CreatedQueue,
 ) -> Result<(), Failure> {
-    let configs = [&dead_letters::CONFIGS[..], &dead_letters::RETENTION].concat();
+    let configs = dead_letters::topic_configs();
     let exists = check_dead_letter_topic(client, new, name).await?;
     if !exists && create_topic_if_missing(client, name, None, &configs).await? {
         created.topics.push((name.to_owned(), configs));

@@ -25,6 +25,12 @@ pub(super) const RETENTION: [(&str, &str); 2] = [("retention.ms", "-1"), ("reten
 
 type Configs = BTreeMap<String, String>;
 
+/// Returns the configs of a new dead-letter topic.
+#[must_use]
+pub fn topic_configs() -> Vec<(&'static str, &'static str)> {
+    [&CONFIGS[..], &RETENTION].concat()
+}
+
 pub(super) fn default_topic(queue: &str) -> String {
     format!("{queue}.dead")
 }

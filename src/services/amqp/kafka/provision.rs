@@ -6,8 +6,10 @@ use std::time::Duration;
 use ottla_admin_client::configs::config_change;
 use ottla_admin_client::queues::create::{NewQueue, create_queue};
 use ottla_admin_client::queues::{BACKOFF, OFFSET_RESET, alter_group_configs, group_configs};
+use ottla_admin_client::queues::{dead_letters, describe_queue};
 use ottla_admin_client::topics::create_topic_if_missing;
 use ottla_base::namespace::qualify;
+use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, ClientError, RETRY_PAUSE};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::{DeleteGroupsRequest, ListGroupsRequest};
@@ -163,7 +165,13 @@ impl Caller {
                 format!("{group}{DEAD_LETTER_SUFFIX}"),
             );
         }
+        let mut client = self.new_client().await?;
         if name.ends_with(DEAD_LETTER_SUFFIX) {
+            // Its consumer may come before the queue whose dead letters it is to hold.
+            if self.find_topic(name).await?.is_none() {
+                create_topic_if_missing(&mut client, name, Some(1), &dead_letters::topic_configs())
+                    .await?;
+            }
             // The dead letter of a Kafka record keeps the time at which it expired.
             configs.remove("share.schedule.enable");
         }
@@ -174,7 +182,7 @@ impl Caller {
             configs,
             holds_retention: true,
         };
-        let created = Box::pin(create_queue(&mut self.new_client().await?, &new)).await;
+        let created = Box::pin(create_queue(&mut client, &new)).await;
         created.map_err(Fault::from).map_err(|it| {
             let why = format!("The queue {group} does not exist, and cannot be created ({}). An admin can run `{command}`.", it.description);
             Fault::new(it.condition, why)
@@ -289,7 +297,6 @@ impl Caller {
         let mut configs = self.jms_configs(&set);
         let own = [
             (SUBSCRIPTION_ID, &**id),
-            (OFFSET_RESET, "latest"),
             (DEAD_LETTER_TOPIC, &*dead_letters),
             (BACKOFF, "1000"),
         ];
@@ -298,6 +305,13 @@ impl Caller {
                 .filter(|it| !set.contains_key(it.0))
                 .map(|it| (it.0.to_owned(), it.1.to_owned())),
         );
+        // If the group has outlived its topic, all of the new topic's messages are newer than it.
+        let start = match describe_queue(client, group).await {
+            Ok(_) if *is_durable && stored.is_some() && !is_changed => "earliest",
+            Ok(_) | Err(Failure::NoGroup(_)) => "latest",
+            Err(failure) => return Err(failure.into()),
+        };
+        configs.insert(OFFSET_RESET.to_owned(), start.to_owned());
         let new = NewQueue {
             group: group.to_string(),
             topic: topic.clone(),
@@ -307,13 +321,9 @@ impl Caller {
         };
         Box::pin(create_queue(client, &new)).await?;
         if *is_durable {
-            // If the topic is created again, all of its messages are newer than the subscription.
-            alter_group_configs(
-                client,
-                group,
-                vec![config_change(OFFSET_RESET, Some("earliest"))],
-            )
-            .await?;
+            // A member's heartbeat can be the first to subscribe to a topic that is created again.
+            let change = config_change(OFFSET_RESET, Some("earliest"));
+            alter_group_configs(client, group, vec![change]).await?;
         }
         Ok(())
     }

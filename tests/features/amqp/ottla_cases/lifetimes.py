@@ -9,15 +9,16 @@ from proton import Endpoint, Message, Terminus
 from .testbed import Testbed, wait_for
 
 TOPIC, HANDOVERS = "news", 12
+DURABLE_GROUP = "amqp.durable..subscription"
 
 
-def subscribe(connection: Connection, *, is_durable: bool) -> Receiver:
+def subscribe(connection: Connection, *, is_durable: bool, credit: int = 10) -> Receiver:
     link = connection.session.receiver("subscription")
     link.source.address = TOPIC
     link.source.durability = Terminus.DELIVERIES if is_durable else Terminus.NONDURABLE
     put_symbols(link.source.capabilities, ("topic", "shared", "global"))
     connection.attach(link)
-    link.flow(10)
+    link.flow(credit)
     return Receiver(connection, link)
 
 
@@ -32,6 +33,31 @@ def recreated_topic(testbed: Testbed) -> None:
         expect("the first outcome", sender.pipeline([Message("refused")])[0][:2], ("rejected", "amqp:not-found"))
         sender.send(Message("kept"))
         expect("the message", subscribe(connection, is_durable=True).take().body, "kept")
+
+
+def recreated_without_credit(testbed: Testbed) -> None:
+    """A consumer without credit does not notice the deletion, so its heartbeat subscribes to the new topic."""
+    testbed.start()
+    with testbed.connect() as idle, testbed.connect() as connection:
+        subscribe(idle, is_durable=True, credit=0)
+        testbed.ottla("topic", "delete", TOPIC, "--yes")
+        connection.sender(TOPIC, "topic").send(Message("kept"))
+        wait_for("the backlog", lambda: testbed.unfinished(DURABLE_GROUP), 1)
+    with testbed.connect() as connection:
+        expect("the message", subscribe(connection, is_durable=True).take().body, "kept")
+
+
+def deleted_group(testbed: Testbed) -> None:
+    """A subscription that an admin has deleted starts at the end of its topic again."""
+    testbed.start()
+    with testbed.connect() as connection:
+        subscribe(connection, is_durable=True)
+        connection.sender(TOPIC, "topic").send(Message("old"))
+    testbed.ottla("group", "delete", DURABLE_GROUP, "--yes")
+    with testbed.connect() as connection:
+        receiver = subscribe(connection, is_durable=True)
+        connection.sender(TOPIC, "topic").send(Message("new"))
+        expect("the message", receiver.take().body, "new")
 
 
 def handover(testbed: Testbed) -> None:
@@ -51,9 +77,11 @@ def handover(testbed: Testbed) -> None:
 
 
 def expired_dead_letter(testbed: Testbed) -> None:
+    """The dead-letter queue comes first, and honors expiry like any other."""
     testbed.start()
-    for queue in ("jobs.dead", "jobs"):
-        testbed.ottla("queue", "create", queue, "--jms")
+    with testbed.connect() as connection:
+        connection.receiver("jobs.dead")
+    testbed.ottla("queue", "create", "jobs.dead", "--jms")
     with testbed.connect() as connection:
         connection.sender("jobs").send(Message("late", expiry_time=1))
         connection.receiver("jobs")
