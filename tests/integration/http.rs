@@ -9,6 +9,7 @@ mod gateway_queues;
 mod gateway_read;
 mod guards;
 mod kit;
+mod not_text;
 mod permissions;
 mod ports;
 mod registry;

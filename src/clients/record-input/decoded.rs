@@ -8,36 +8,13 @@ use std::io::{self, Read};
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 
+use crate::container::not_text;
 use crate::options::{Frontend, Options};
 
 /// The maximum length of a line, row or value, far above the record size that brokers accept.
 pub const LINE_MAX_BYTES: usize = 128 << 20;
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// The magic bytes of files that users mistake for text, each with advice on converting the file.
-const UNSUPPORTED_FORMATS: [(&[u8], &str); 6] = [
-    (
-        b"PK\x03\x04",
-        "this is a zip file, perhaps a workbook (.xlsx, .ods): unpack it, or save it as CSV",
-    ),
-    (
-        b"\xd0\xcf\x11\xe0",
-        "this is a workbook (.xls): save it as CSV",
-    ),
-    (b"\x1f\x8b", "this is compressed: unpack it with gzip -d"),
-    (
-        b"\x28\xb5\x2f\xfd",
-        "this is compressed: unpack it with zstd -d",
-    ),
-    (
-        b"\xff\xfe\0\0",
-        "this is UTF-32: convert it with iconv -f UTF-32 -t UTF-8",
-    ),
-    (
-        b"\0\0\xfe\xff",
-        "this is UTF-32: convert it with iconv -f UTF-32 -t UTF-8",
-    ),
-];
 const MAGIC_BYTES: usize = 4;
 
 /// A reader that decodes its input to UTF-8. Its error messages start with the line number.
@@ -173,11 +150,9 @@ impl<R: Read> DecodingReader<R> {
         let length = self.read_raw().map_err(|error| error.to_string())?;
         let raw = &self.raw[..length];
         if self.decoder.is_none()
-            && let Some((_, what)) = UNSUPPORTED_FORMATS
-                .iter()
-                .find(|(magic, _)| raw.starts_with(magic))
+            && let Some(what) = not_text(raw)
         {
-            return Err((*what).to_owned());
+            return Err(what);
         }
 
         let marked = || Encoding::for_bom(raw).map_or(self.named, |(encoding, _)| encoding);

@@ -1,6 +1,7 @@
 //! The options that are flags in the CLI and query parameters in the gateway.
 
 use encoding_rs::{Encoding, UTF_8};
+use ottla_admin_client::registry::escape;
 use ottla_cli_common::escape::unescape;
 use ottla_cli_common::value;
 use ottla_config::lenient;
@@ -29,6 +30,17 @@ impl Frontend {
             (_, Some((name, value))) => format!("{}={value}", name.replace('-', "_")),
             (_, None) => format!("the parameter {}", option.replace('-', "_")),
         }
+    }
+
+    /// Spells an option with a value from the input, quoted for a shell or a URL.
+    pub(crate) fn setting(self, name: &str, text: &str) -> String {
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-.,".contains(it);
+        let quoted = match self {
+            _ if text.chars().all(is_plain) => text.to_owned(),
+            Self::Cli => value::shell_quote(&value::shown(text)),
+            _ => escape(text),
+        };
+        self.option(&format!("{name} {quoted}"))
     }
 }
 

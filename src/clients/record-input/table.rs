@@ -7,11 +7,15 @@ use std::io::Read;
 use ottla_cli_common::value::shown;
 
 use crate::notes::Notes;
-use crate::options::{Options, rules_differ};
+use crate::options::{Frontend, Options, rules_differ};
 use crate::rows::{Row, Rows};
 
 /// The separators that are detected automatically.
 const COMMON_SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
+/// The longest list of column names that an error spells out.
+const ADVICE_BYTES_MAX: usize = 500;
+/// How much of a cell is compared with the names of the columns.
+const COMPARED_CHARS_MAX: usize = 64;
 
 /// A row with the names of its columns.
 #[derive(Debug)]
@@ -31,11 +35,15 @@ pub struct Table<R> {
     /// row containing one is rejected.
     separators: Vec<char>,
     names: Vec<String>,
+    /// The names without case and punctuation.
+    name_letters: BTreeSet<String>,
     /// Whether the column without a name is a field.
     keeps_unnamed: bool,
     /// The source of the column names (the header line or the option), for error messages.
     header: String,
     key: Option<usize>,
+    /// The line at which the header ends, or 0 if the option names the columns.
+    header_end: u64,
     /// The first row, if it is data rather than a header.
     waiting: Option<Row>,
     empty_rows: u64,
@@ -129,28 +137,75 @@ impl<R: Read> Table<R> {
             rows,
             separators,
             names: options.columns.clone(),
+            name_letters: BTreeSet::new(),
             keeps_unnamed: false,
             header: options.frontend.option("columns"),
             options,
             key: None,
+            header_end: 0,
             waiting: None,
             empty_rows: 0,
         };
         match table.names.is_empty() {
             true => table.take_header(first, notes),
-            false => table.waiting = Some(first),
+            false => table.take_first_row(first, notes)?,
         }
         table.check_names()?;
         Ok(Some(table))
     }
 
+    /// Takes the first row of a table whose columns the option names.
+    fn take_first_row(&mut self, row: Row, notes: &mut Notes) -> Result<(), String> {
+        let skip = format!("skip-lines {}", last_line(&row));
+        let (line, skip) = (row.line, self.options.frontend.option(&skip));
+        if self.repeats_all_names(&row) {
+            return Err(format!(
+                "line {line}: the row repeats {}, so it is a header: pass {skip}",
+                self.header
+            ));
+        }
+        self.index_names();
+        if self.is_like_header(&row) {
+            notes.add(&format!(
+                "line {line} looks like a header, but becomes a record: pass {skip}"
+            ));
+        }
+        self.waiting = Some(row);
+        Ok(())
+    }
+
+    fn index_names(&mut self) {
+        let all = self.names.iter().map(|it| letters(it));
+        // A name that is a number would match data.
+        self.name_letters = all.filter(|it| it.contains(char::is_alphabetic)).collect();
+    }
+
+    fn repeats_all_names(&self, row: &Row) -> bool {
+        let names = self.names.iter().map(|it| it.trim());
+        self.names.len() > 1 && names.eq(row.cells.iter().map(|it| it.trim()))
+    }
+
+    /// Returns whether most cells that are not empty are names of columns, in any order.
+    fn is_like_header(&self, row: &Row) -> bool {
+        let cells = row.cells.iter().filter(|it| !it.is_empty());
+        let as_name = |cell: &String| self.name_letters.get(&letters(cell));
+        // Most rows are decided by their first two cells.
+        if !cells.clone().take(2).any(|it| as_name(it).is_some()) {
+            return false;
+        }
+        let names = BTreeSet::from_iter(cells.clone().filter_map(as_name)).len();
+        2 * names > cells.count() && 2 * names >= self.names.len()
+    }
+
     fn take_header(&mut self, row: Row, notes: &mut Notes) {
+        self.header_end = last_line(&row);
         self.header = format!("the header in line {}", row.line);
         self.names = row
             .cells
             .iter()
             .map(|name| name.trim().to_owned())
             .collect();
+        self.index_names();
         let (header, frontend) = (&self.header, self.options.frontend);
         if row.cells.iter().any(|name| name.trim_matches(' ') != name) {
             notes.add(&format!(
@@ -202,10 +257,9 @@ impl<R: Read> Table<R> {
             .find(|name| !name.is_empty() && !seen.insert(*name))
         {
             return Err(format!(
-                "{header} has {} twice: use {} and {} to replace the header",
+                "{header} has {} twice: {}",
                 listed([twice.clone()]),
-                self.options.frontend.option("skip-lines"),
-                self.options.frontend.option("columns")
+                self.renaming_advice(&self.names)
             ));
         }
 
@@ -234,8 +288,44 @@ impl<R: Read> Table<R> {
     }
 
     fn header_advice(&self) -> String {
-        let [skip, columns] = ["skip-lines", "columns"].map(|it| self.options.frontend.option(it));
-        format!("use {skip} to skip a title, or {columns} to name the columns")
+        let skip = self.options.frontend.option("skip-lines");
+        format!(
+            "use {skip} to skip a title, or {}",
+            self.renaming_advice(&self.names)
+        )
+    }
+
+    /// Spells out the options that replace the header, because `columns` alone would store it.
+    fn renaming_advice(&self, names: &[String]) -> String {
+        let frontend = self.options.frontend;
+        let mut seen = BTreeSet::new();
+        let usable = |(at, name): (usize, &String)| match name.trim() {
+            "" if at == 0 && !names.iter().any(|it| it == "row") => "row".to_owned(),
+            name if name.is_empty() || !seen.insert(name.to_owned()) => format!("column{}", at + 1),
+            name => name.replace(',', "_"),
+        };
+        let names = Vec::from_iter(names.iter().enumerate().map(usable)).join(",");
+        let mut options = vec![match names.len() > ADVICE_BYTES_MAX {
+            true => frontend.option("columns NAME,..."),
+            false => frontend.setting("columns", &names),
+        }];
+        if self.header_end == 0 {
+            return format!("correct the names, as in {}", options[0]);
+        }
+
+        options.insert(
+            0,
+            frontend.setting("skip-lines", &self.header_end.to_string()),
+        );
+        // Without the header, a row with decimal commas would make it ambiguous.
+        if let [separator] = self.separators[..]
+            && separator != ','
+        {
+            let name = separator.to_string().replace('\t', "tab");
+            options.push(frontend.setting("separator", &name));
+        }
+        let joiner = if frontend == Frontend::Cli { " " } else { "&" };
+        format!("replace the header with {}", options.join(joiner))
     }
 
     /// Returns the next row, and makes it the place of further warnings.
@@ -244,6 +334,7 @@ impl<R: Read> Table<R> {
     /// Fails if the row is malformed or does not match the header.
     pub fn next_row(&mut self, notes: &mut Notes) -> Result<Option<TableRow>, String> {
         notes.place = None;
+        let is_first = self.waiting.is_some();
         let Some(row) = self.next_with_content()? else {
             if self.empty_rows > 0 {
                 notes.add(&format!("empty rows skipped: {}", self.empty_rows));
@@ -254,6 +345,9 @@ impl<R: Read> Table<R> {
             .map_err(|problem| format!("line {}: {problem}", row.line))?;
 
         notes.place = Some(("line", row.line));
+        if !is_first && self.is_like_header(&row) {
+            notes.add("the row looks like the header of another file, but becomes a record");
+        }
         if row.has_literal_quotes {
             notes.add(
                 "a cell keeps its quotes because a space precedes them: pass the parameter trim",
@@ -298,6 +392,16 @@ impl<R: Read> Table<R> {
                 _ if columns == 1 => {
                     &format!("use {skip} to skip a title, or {separator} to set the separator")
                 }
+                // R's write.table gives the column of row names no cell in the header.
+                true if cells == columns + 1
+                    && row.line == self.header_end + 1
+                    && self.header_end > 0 =>
+                {
+                    &format!(
+                        "quote cells that contain the separator, use {skip} to skip a title, or {}",
+                        self.renaming_advice(&[&[String::new()], &self.names[..]].concat())
+                    )
+                }
                 true => &format!(
                     "quote cells that contain the separator, or use {skip} to skip a title"
                 ),
@@ -315,7 +419,7 @@ impl<R: Read> Table<R> {
             ));
         }
         let mut pairs = self.names.iter().zip(&row.cells);
-        if columns > 1 && pairs.clone().all(|(name, cell)| name.trim() == cell.trim()) {
+        if self.repeats_all_names(row) {
             return Err(format!(
                 "the row repeats {header}, probably because files were concatenated: remove it"
             ));
@@ -329,6 +433,23 @@ impl<R: Read> Table<R> {
             _ => Ok(()),
         }
     }
+}
+
+fn letters(text: &str) -> String {
+    let kept = text
+        .chars()
+        .take(COMPARED_CHARS_MAX)
+        .filter(|it| it.is_alphanumeric());
+    kept.flat_map(char::to_lowercase).collect()
+}
+
+fn last_line(row: &Row) -> u64 {
+    row.line
+        + row
+            .cells
+            .iter()
+            .map(|it| it.matches('\n').count() as u64)
+            .sum::<u64>()
 }
 
 fn is_empty(row: &Row) -> bool {

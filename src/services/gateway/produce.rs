@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use axum::response::Response;
 use bytes::Bytes;
 use ottla_admin_client::serdes::Part;
+use ottla_record_input::container::{lines_warning, not_text};
 use ottla_record_input::decoded::to_utf_8;
 use ottla_record_input::json::syntax_error;
 use ottla_record_input::table::Table;
@@ -50,6 +51,17 @@ impl BodyReader<'_> {
                 }
                 None => key.to_owned().into(),
             });
+        }
+        if format == Format::Lines {
+            if self.converter.options().encoding.is_none()
+                && let Some(warning) = lines_warning(&request.body)
+            {
+                self.converter.notes.add(&warning);
+            }
+        } else if format != Format::Raw
+            && let Some(what) = not_text(&request.body)
+        {
+            return Err(ApiError::bad_request(what));
         }
         match format {
             Format::Raw => self.push(None, request.body.clone()),

@@ -59,7 +59,8 @@ pub struct Args {
     /// Write empty values as null (tombstones).
     #[arg(short = 'Z', long)]
     pub(super) tombstone: bool,
-    /// Keep a leading byte-order mark and the CR of CR LF line endings.
+    /// Keep a leading byte-order mark and the CR of CR LF line endings, and do not warn about
+    /// input that is not text.
     #[arg(long)]
     pub(super) raw: bool,
     /// The compression codec: none, gzip, snappy, lz4 or zstd.

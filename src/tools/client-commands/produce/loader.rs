@@ -10,6 +10,7 @@ use ottla_cli_common::notice;
 use ottla_cli_common::output::stream::ignore_closed;
 use ottla_protocol::record::{Header, Record};
 use ottla_record_input::Converter;
+use ottla_record_input::container::lines_warning;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -248,7 +249,18 @@ impl<'a, S: Sink> RecordLoader<'a, S> {
             Some(text) => text.line(line, is_ended),
             None => Ok(line),
         };
+        let has_zero_separator = self
+            .keys
+            .as_ref()
+            .is_some_and(|it| it.separator.contains(&0));
+        let mut is_unchecked = !self.args.raw && !has_zero_separator;
         while let Some(chunk) = self.receive(&mut input).await?.transpose()? {
+            if std::mem::take(&mut is_unchecked)
+                && let Some(warning) = lines_warning(&chunk)
+            {
+                self.progress
+                    .note(&format!("{warning}; `--file -` writes it as one record"));
+            }
             lines.push(&chunk)?;
             while let Some(line) = lines.next_line() {
                 self.add_line(&content(line, true)?).await?;
