@@ -169,6 +169,16 @@ impl Schema {
         }
     }
 
+    /// Returns the normalized text of a Protobuf schema that has maps, with `map<>` for each. It is
+    /// the same for the source and for any compiler's descriptor.
+    #[must_use]
+    pub fn with_all_maps(&self) -> Option<&str> {
+        match &self.0 {
+            Format::Protobuf(it) => it.with_all_maps(),
+            _ => None,
+        }
+    }
+
     /// Returns whether both are Avro schemas that differ at most in the order of custom properties.
     #[must_use]
     pub fn is_same_avro(&self, other: &Self) -> bool {

@@ -59,6 +59,8 @@ use types::Types;
 pub(crate) struct ProtobufSchema {
     canonical: String,
     normalized: String,
+    /// The normalized text with `map<>` for every map, if that differs.
+    with_all_maps: Option<String>,
     descriptor: Vec<u8>,
     types: Types,
     footprint: Footprint,
@@ -114,9 +116,15 @@ impl ProtobufSchema {
         if normalized == text {
             canonical.clone_from(&normalized);
         }
+        let prefix = normalize::package_prefix(&file);
+        let with_all_maps = match normalize::restore_all_maps(&mut file.declarations, &prefix) {
+            true => print_within_limits(&file).ok(),
+            false => None,
+        };
         Ok(Self {
             canonical,
             normalized,
+            with_all_maps,
             descriptor,
             footprint: Footprint::of(&linked.types),
             needs_localized_text,
@@ -130,6 +138,11 @@ impl ProtobufSchema {
 
     pub(crate) fn normalized(&self) -> String {
         self.normalized.clone()
+    }
+
+    pub(crate) fn with_all_maps(&self) -> Option<&str> {
+        let text = self.with_all_maps.as_ref().unwrap_or(&self.normalized);
+        text.contains("map<").then_some(text)
     }
 
     pub(crate) fn serialized(&self) -> String {
@@ -187,7 +200,9 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        let texts = self.canonical.capacity() + self.normalized.capacity();
+        let texts = self.canonical.capacity()
+            + self.normalized.capacity()
+            + self.with_all_maps.as_ref().map_or(0, String::capacity);
         (texts + self.descriptor.capacity()) * 5 / 4 + self.footprint.types_bytes
     }
 

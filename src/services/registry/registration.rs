@@ -21,8 +21,10 @@ use crate::{compatibility, identity};
 
 /// The metadata property that holds a schema's version number, which gives that version its own id.
 const VERSION_PROPERTY: &str = "confluent:version";
-/// The number of versions that are compared with an Avro schema whose references are written out.
-const INLINED_VERSIONS_MAX: usize = 20;
+/// The number of recent versions that are compared with a schema that no fingerprint finds.
+const COMPARED_VERSIONS_MAX: usize = 20;
+/// The number of recent versions whose text is searched for those.
+const SEARCHED_VERSIONS_MAX: usize = 1_000;
 /// The maximum number of contexts. Each keeps its id counter for ever.
 const CONTEXTS_MAX: usize = 1_000;
 
@@ -243,11 +245,29 @@ impl Candidate {
         let is_similar = |it: &&'a Version| {
             (with_deleted || !it.is_deleted) && it.schema.schema_type == self.parsed.schema_type()
         };
-        request
-            .store
-            .similar(subject, self.fingerprint)
-            .filter(is_similar)
-            .collect()
+        let with_fingerprint = |fingerprint| -> Vec<_> {
+            let versions = request.store.similar(subject, fingerprint);
+            versions.filter(is_similar).collect()
+        };
+        let found = with_fingerprint(self.fingerprint);
+        let Some(text) = self.parsed.with_all_maps().filter(|_| found.is_empty()) else {
+            return found;
+        };
+
+        // The stored fingerprint of a Protobuf descriptor depends on the names of its map entries.
+        let wanted = identity::fingerprint(text, &self.references);
+        let has_same_maps = |it: &&'a Version| {
+            let parsed = request.parsed(context_of(subject), &it.schema).ok();
+            let text = parsed.as_ref().and_then(|it| it.with_all_maps());
+            text.is_some_and(|text| identity::fingerprint(text, &it.schema.references) == wanted)
+        };
+        let recent = request.store.versions(subject).rev().filter(is_similar);
+        let recent = recent.take(SEARCHED_VERSIONS_MAX);
+        let recent = recent.filter(|it| it.schema.text.contains("map_entry"));
+        let recent = recent.take(COMPARED_VERSIONS_MAX);
+        let mut found = with_fingerprint(wanted);
+        found.extend(recent.filter(has_same_maps));
+        found
     }
 
     /// Returns a recent version that is this Avro schema once its references are written out, as
@@ -259,7 +279,7 @@ impl Candidate {
         let recent = request
             .live_versions(subject)
             .rev()
-            .take(INLINED_VERSIONS_MAX);
+            .take(COMPARED_VERSIONS_MAX);
         recent
             .filter(|it| !it.schema.references.is_empty())
             .find(|it| {

@@ -61,6 +61,31 @@ fn a_protobuf_schema_is_the_same_as_text_and_as_a_descriptor() {
 }
 
 #[test]
+fn normalization_finds_a_map_whatever_its_entry_is_named() {
+    let head = r#"syntax = "proto3"; package p; message M { message N {}"#;
+    let entry = "{ option map_entry = true; string key = 1; int32 value = 2; }";
+    let broker = Broker::start();
+    let registry = broker
+        .registry
+        .define("MAP", &format!("{head} map<string, int32> m = 1; }}"))
+        .define("OTHER", &format!("{head} map<string, int64> m = 1; }}"))
+        .define(
+            "ENTRY",
+            &format!("{head} repeated mEntry m = 1; message mEntry {entry} }}"),
+        );
+    registry.run(r#"
+        PUT /config {"compatibility": "NONE"} -> {"compatibility": "NONE"}
+        POST /subjects/a/versions?normalize=true {"schema": $ENTRY, "schemaType": "PROTOBUF"} -> {"id": 1, "schema": "~message mEntry"}
+        POST /subjects/a/versions?normalize=true {"schema": $MAP, "schemaType": "PROTOBUF"} -> {"id": 1, "version": 1}
+        POST /subjects/a/versions?normalize=true {"schema": $OTHER, "schemaType": "PROTOBUF"} -> {"id": 2, "version": 2}
+        POST /subjects/b/versions?normalize=true {"schema": $MAP, "schemaType": "PROTOBUF"} -> {"id": 3}
+        POST /subjects/b/versions?normalize=true {"schema": $ENTRY, "schemaType": "PROTOBUF"} -> {"id": 3, "version": 1}
+        POST /subjects/b?normalize=true {"schema": $ENTRY, "schemaType": "PROTOBUF"} -> {"id": 3}
+        POST /subjects/b/versions {"schema": $ENTRY, "schemaType": "PROTOBUF"} -> {"version": 2}
+    "#);
+}
+
+#[test]
 fn each_compatibility_level_checks_its_directions_and_versions() {
     let record = |fields: &str| json!({"schema": format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#)});
     let candidates = [

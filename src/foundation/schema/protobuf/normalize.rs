@@ -23,11 +23,15 @@ pub(super) fn normalize_file(file: &mut File) {
             normalize_options(&mut method.options);
         }
     }
-    let prefix = match file.package.as_str() {
+    let prefix = package_prefix(file);
+    normalize_declarations(&mut file.declarations, &prefix, is_proto3);
+}
+
+pub(super) fn package_prefix(file: &File) -> String {
+    match file.package.as_str() {
         "" => String::new(),
         package => format!(".{package}"),
-    };
-    normalize_declarations(&mut file.declarations, &prefix, is_proto3);
+    }
 }
 
 fn normalize_options(options: &mut Options) {
@@ -68,8 +72,24 @@ fn normalize_declarations(declarations: &mut Declarations, prefix: &str, is_prot
         let full_name = format!("{prefix}.{}", message.name);
         normalize_declarations(&mut message.declarations, &full_name, is_proto3);
         normalize_message(message);
-        restore_maps(message, &full_name);
+        let is_named =
+            |field: &str, entry: &str| camel_case(&format!("_{field}")) + "Entry" == entry;
+        restore_maps(message, &full_name, is_named);
     }
+}
+
+/// Also restores the maps whose entries do not have protoc's names, such as `mEntry` in Confluent's
+/// descriptors. Returns whether there were any. The stored normalized text keeps them written out.
+pub(super) fn restore_all_maps(declarations: &mut Declarations, prefix: &str) -> bool {
+    let letters = |name: &str| name.replace('_', "").to_ascii_lowercase();
+    let mut is_changed = false;
+    for message in &mut declarations.messages {
+        let full_name = format!("{prefix}.{}", message.name);
+        is_changed |= restore_all_maps(&mut message.declarations, &full_name);
+        let is_named = |field: &str, entry: &str| letters(field) + "entry" == letters(entry);
+        is_changed |= restore_maps(message, &full_name, is_named);
+    }
+    is_changed
 }
 
 fn normalize_fields(fields: &mut [Field]) {
@@ -136,21 +156,30 @@ fn normalize_message(message: &mut Message) {
 }
 
 /// Turns each repeated field whose type is its own map entry message into a `map<>` field.
-fn restore_maps(message: &mut Message, full_name: &str) {
+/// Returns whether there was one.
+fn restore_maps(
+    message: &mut Message,
+    full_name: &str,
+    is_named: impl Fn(&str, &str) -> bool,
+) -> bool {
     let nested = message.declarations.messages.iter_mut();
     let mut entries: BTreeMap<String, &mut Message> = nested
         .filter(|it| !it.is_implied && is_plain_map_entry(it))
         .map(|it| (it.name.clone(), it))
         .collect();
+    let count = entries.len();
     for field in &mut message.fields {
-        let name = camel_case(&format!("_{}", field.name)) + "Entry";
-        let is_map = field.label == Some(Label::Repeated)
-            && field.type_name.rsplit_once('.') == Some((full_name, &name));
-        if let Some(entry) = is_map.then(|| entries.remove(&name)).flatten() {
+        if let Some((parent, name)) = field.type_name.rsplit_once('.')
+            && field.label == Some(Label::Repeated)
+            && parent == full_name
+            && is_named(&field.name, name)
+            && let Some(entry) = entries.remove(name)
+        {
             entry.is_implied = true;
             field.form = FieldForm::Map;
         }
     }
+    entries.len() < count
 }
 
 /// Returns whether `map<>` declares everything that the message has.
