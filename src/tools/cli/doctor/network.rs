@@ -2,16 +2,18 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::join_all;
+use ottla_cli_common::value::shell_quote;
 use ottla_config::{Config, HostPort};
 use ottla_net::{Network as _, TokioNetwork};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 use super::finding::{Check, Finding, abbreviated_list};
-use crate::host::{LocalBroker, listening_on};
+use crate::host::{LocalBroker, Process, listening_on};
 
 /// The maximum time to wait for a DNS lookup or a connection.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3);
@@ -33,6 +35,8 @@ enum State {
     Free,
     /// The broker is listening on the address.
     Own,
+    /// The broker with this pid and data directory is listening on the address.
+    OtherBroker(u32, PathBuf),
     /// Another process is listening on the address. Holds its pid and name, if they are visible.
     Taken(Option<(u32, String)>),
     Unusable(io::Error),
@@ -189,7 +193,11 @@ async fn port(
             match listening_on(address.port, broker) {
                 Some((id, _)) if Some(id) == broker => State::Own,
                 None if broker.is_some() => State::Own,
-                holder => State::Taken(holder),
+                Some((id, name)) => match Process::of(id).and_then(|it| it.data_dir()) {
+                    Some(data_dir) => State::OtherBroker(id, data_dir),
+                    None => State::Taken(Some((id, name))),
+                },
+                None => State::Taken(None),
             }
         }
         // The service may be permitted to bind privileged ports even though this command is not.
@@ -268,6 +276,14 @@ fn listens(port: &Port, is_running: bool) -> Option<Finding> {
              sudo systemctl restart ottla",
         ),
         State::Free | State::Own => return None,
+        State::OtherBroker(id, data_dir) => Check::Ports.problem(
+            format!("{address} ({key}) is in use by another broker, process {id}"),
+            format!(
+                "to check that broker, run `ottla doctor --data-dir {}`; to run both, set {key} to \
+                 another port",
+                shell_quote(&data_dir.to_string_lossy())
+            ),
+        ),
         State::Taken(Some((id, name))) => Check::Ports.problem(
             format!("{address} ({key}) is in use by {name}, process {id}"),
             format!("set {key} to another port, or stop that program"),
@@ -275,8 +291,8 @@ fn listens(port: &Port, is_running: bool) -> Option<Finding> {
         State::Taken(None) => Check::Ports.problem(
             format!("{address} ({key}) is in use by another program"),
             format!(
-                "set {key} to another port, or stop the program that `sudo ss -tanp sport = :{}` \
-                 shows",
+                "if `sudo ss -tanp sport = :{}` shows a broker, run this command as its user; \
+                 otherwise set {key} to another port",
                 address.port
             ),
         ),

@@ -8,7 +8,7 @@ use ottla_cli_common::connect::Failure;
 use ottla_client::read_secret;
 use ottla_config::{Config, Flag, Problems, Secret};
 
-use super::process::Process;
+use super::process::{Process, listening_on};
 use super::user::User;
 use crate::config::{LoadError, environment, load, paths};
 
@@ -19,7 +19,7 @@ const DEFAULT_CONFIG_FILES: [&str; 2] = ["/etc/ottla/ottla.toml", "/etc/ottla.to
 #[derive(Debug, clap::Args)]
 pub(crate) struct BrokerSelector {
     /// The broker's configuration file. Without --config and --data-dir, /etc/ottla/ottla.toml or
-    /// /etc/ottla.toml is used if it exists.
+    /// /etc/ottla.toml is used if it exists, or else the broker that listens on the Kafka port.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// The broker's data directory (broker.data_dir).
@@ -91,6 +91,17 @@ impl BrokerSelector {
                 .unwrap_or(here)
         });
 
+        // A broker without a file keeps its data in its working directory, which is rarely this one.
+        let is_assumed = file.is_none()
+            && self.data_dir.is_none()
+            && !environment.iter().any(|it| it.0 == "OTTLA_BROKER_DATA_DIR");
+        let data_dir = match (data_dir, &config) {
+            (Some(dir), Ok(config)) if is_assumed && Process::on(&dir).is_none() => {
+                data_dir_of_listener(config.kafka.listen.port).or(Some(dir))
+            }
+            (dir, _) => dir,
+        };
+
         let process = data_dir.as_deref().and_then(Process::on);
         let mut broker = LocalBroker {
             file,
@@ -102,6 +113,10 @@ impl BrokerSelector {
         broker.read_as_started(self.config.is_some());
         Ok(broker)
     }
+}
+
+fn data_dir_of_listener(port: u16) -> Option<PathBuf> {
+    Process::of(listening_on(port, None)?.0)?.data_dir()
 }
 
 fn data_dir_flag(data_dir: Option<&Path>) -> Vec<Flag> {

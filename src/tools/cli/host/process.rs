@@ -55,7 +55,7 @@ impl Process {
         ids().filter_map(Self::of).filter_map(home).collect()
     }
 
-    fn of(id: u32) -> Option<Self> {
+    pub(crate) fn of(id: u32) -> Option<Self> {
         let arguments = words(id, "cmdline")?;
         let status = fs::read_to_string(format!("/proc/{id}/status")).ok()?;
         let numbers = |name: &str| -> Vec<u32> {
@@ -77,6 +77,13 @@ impl Process {
                 user,
                 arguments,
             })
+    }
+
+    /// Returns the directory whose lock the process holds.
+    pub(crate) fn data_dir(&self) -> Option<PathBuf> {
+        let mut files = descriptors(self.id).flat_map(fs::read_link);
+        let lock = files.find(|it| it.ends_with("LOCK"))?;
+        lock.parent().map(Path::to_owned)
     }
 
     /// Returns the path of a file in the process's `/proc` directory.
