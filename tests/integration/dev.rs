@@ -377,6 +377,9 @@ fn expect_demo_traffic(dev: &Dev, flags: &str) {
         dead_letter.to_string().contains("shop-shipping"),
         "{dead_letter}"
     );
+    let queue = format!("queue describe shop-shipping{flags}");
+    let described = dev.wait_for(1, &queue, Value::is_object).0;
+    assert!(!described.to_string().contains(r#""fix":"#), "{described}");
 }
 
 #[test]

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use ottla_state::topic_config::WAIT_FOR_QUEUES;
+
 use super::records::{self, DemoRecord};
 
 pub(super) const ORDERS: &str = "shop.orders";
@@ -10,7 +12,7 @@ pub(super) const PAGE_VIEWS: &str = "shop.page-views";
 /// The topic that is encoded with Avro and written in transactions.
 pub(super) const PAYMENTS: &str = "shop.payments";
 pub(super) const SHIPMENTS: &str = "shop.shipments";
-pub(super) const DEAD_LETTERS: &str = "shop.shipments.dead";
+const DEAD_LETTERS: &str = "shop.shipments.dead";
 /// The share group that reads [`SHIPMENTS`].
 pub(super) const QUEUE: &str = "shop-shipping";
 pub(super) const WORKERS: [&str; 2] = ["shipping-1", "shipping-2"];
@@ -28,14 +30,14 @@ const COMPACTED: Configs = &[
     ("segment.bytes", "1048576"),
     ("segment.ms", "600000"),
 ];
-pub(super) const DEAD_LETTER_CONFIGS: Configs = &[
-    ("errors.deadletterqueue.group.enable", "true"),
-    ("retention.ms", "86400000"),
-    ("retention.bytes", "4194304"),
+/// A limit on the size would delete unfinished jobs, so only finished ones expire.
+const JOBS: Configs = &[
+    ("retention.ms", "3600000"),
     ("segment.bytes", "1048576"),
+    (WAIT_FOR_QUEUES, "true"),
 ];
+/// What differs from the defaults of `ottla queue create`.
 pub(super) const QUEUE_CONFIGS: Configs = &[
-    ("share.auto.offset.reset", "earliest"),
     ("share.delivery.count.limit", "3"),
     ("share.retry.backoff.ms", "3000"),
     ("errors.deadletterqueue.topic.name", DEAD_LETTERS),
@@ -84,7 +86,7 @@ pub(super) const FEEDS: [Feed; 6] = [
     Feed {
         topic: SHIPMENTS,
         partitions: 2,
-        configs: BOUNDED,
+        configs: JOBS,
         rate: 2.0,
         record: records::shipment,
     },

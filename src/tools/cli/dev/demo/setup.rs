@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ottla_admin_client::configs::SET;
-use ottla_admin_client::queues::{alter_group_configs, group_configs};
+use ottla_admin_client::queues::create::{NewQueue, create_queue};
+use ottla_admin_client::queues::group_configs;
 use ottla_admin_client::registry::{self, RegisteredSchema, RegistryError};
 use ottla_admin_client::serdes::{Encoder, SchemaCache, SchemaChoice};
 use ottla_cli_common::connect::Failure;
@@ -13,7 +13,6 @@ use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
 use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::describe_client_quotas::EntityData;
-use ottla_protocol::messages::incremental_alter_configs::AlterableConfig;
 use serde_json::json;
 
 use super::catalog::{self, Configs};
@@ -36,7 +35,7 @@ pub async fn set_up(target: &DemoTarget) -> Result<Encoder, RegistryError> {
 async fn try_set_up(target: &DemoTarget) -> Result<Encoder, RegistryError> {
     let mut client = target.client().await?;
     create_topics(&mut client).await?;
-    configure_queue(&mut client).await?;
+    Box::pin(set_up_queue(&mut client)).await?;
     set_quota(&mut client).await?;
 
     let subject = format!("{}-value", catalog::PAYMENTS);
@@ -66,14 +65,9 @@ async fn create_topics(client: &mut Client) -> Result<(), Failure> {
         configs: configs.iter().map(config).collect(),
     };
     let feeds = catalog::FEEDS.iter();
-    let mut topics: Vec<_> = feeds
+    let topics = feeds
         .map(|feed| topic(feed.topic, feed.partitions, feed.configs))
         .collect();
-    topics.push(topic(
-        catalog::DEAD_LETTERS,
-        1,
-        catalog::DEAD_LETTER_CONFIGS,
-    ));
 
     let request = CreateTopicsRequest {
         topics,
@@ -89,18 +83,21 @@ async fn create_topics(client: &mut Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Sets the queue's configs, except for those that the user may have changed in an earlier run.
-async fn configure_queue(client: &mut Client) -> Result<(), Failure> {
+/// Creates the queue. It keeps the configs that the user may have changed in an earlier run.
+async fn set_up_queue(client: &mut Client) -> Result<(), Failure> {
     let current = group_configs(client, catalog::QUEUE).await?;
     let missing = catalog::QUEUE_CONFIGS
         .iter()
         .filter(|(name, _)| !current.get(*name).is_some_and(|(_, is_set)| *is_set))
-        .map(|(name, value)| AlterableConfig {
-            name: (*name).into(),
-            config_operation: SET,
-            value: Some((*value).into()),
-        });
-    Ok(alter_group_configs(client, catalog::QUEUE, missing.collect()).await?)
+        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    let queue = NewQueue {
+        group: catalog::QUEUE.to_owned(),
+        topic: catalog::SHIPMENTS.to_owned(),
+        partitions: None,
+        configs: missing.collect(),
+        holds_retention: true,
+    };
+    create_queue(client, &queue).await.map(drop)
 }
 
 /// Sets an example quota. It applies to a client id that the demo does not use.
