@@ -474,3 +474,24 @@ fn offsets_can_be_changed_or_deleted_only_after_the_members_leave() {
     client.ask_in(9, &member.commit(member.epoch, 4));
     operate(&server, MODERN, || leave_modern(client, &member));
 }
+
+#[test]
+fn an_offset_beyond_the_end_is_reported_and_its_partition_can_be_reset_alone() {
+    let server = server();
+    let client = &mut server.connect();
+    let member = join_classic(client);
+    commit_classic(client, &member, 11);
+    leave_classic(client);
+    let warning = |command| {
+        let output = ottla(server.address(), &["group", command, CLASSIC], b"");
+        String::from_utf8(output.stderr).unwrap()
+    };
+
+    let advice = "reset classic --topics read --partitions 0 --to end --apply";
+    assert!(warning("lag").contains(advice) && warning("describe").contains(advice));
+    let apply = Vec::from_iter(advice.split(' '));
+    assert_eq!(output_lines(&server, &apply)[1..], ["read 0 11 10"]);
+    assert_eq!(warning("lag"), "");
+    let missing = ["reset", CLASSIC, "-t", TOPIC, "-p", "4", "--to", "end"];
+    assert_eq!(refused(&server, &missing).0, NOT_FOUND);
+}

@@ -10,6 +10,7 @@ use ottla_cli_common::value;
 use ottla_protocol::consumer_protocol::CONSUMER;
 use serde_json::{Value, json};
 
+use super::lag::warn_of_offset_beyond_end;
 use super::lookup::find_group;
 use super::members;
 
@@ -38,6 +39,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     for (at, name) in args.groups.iter().enumerate() {
         let group = find_group(&mut client, name).await?;
         let standings = fetch_progress(&mut client, name, &group).await?;
+        warn_of_offset_beyond_end(name, &standings);
         if args.format == Format::Json {
             values.push(json(name, &group, &standings));
             continue;

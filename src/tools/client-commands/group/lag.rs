@@ -1,9 +1,11 @@
 //! `ottla group lag`.
 
-use ottla_admin_client::group_offsets::{COLUMNS, fetch_progress};
+use std::collections::BTreeMap;
+
+use ottla_admin_client::group_offsets::{COLUMNS, Partition, PartitionProgress, fetch_progress};
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_table};
-use ottla_cli_common::value;
+use ottla_cli_common::{notice, value};
 use serde_json::json;
 
 use super::lookup::find_group;
@@ -30,6 +32,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let group = find_group(&mut client, &args.group).await?;
     let standings = fetch_progress(&mut client, &args.group, &group).await?;
+    warn_of_offset_beyond_end(&args.group, &standings);
     if args.format == Format::Json {
         let lag: i64 = standings
             .values()
@@ -46,4 +49,26 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         .map(|(partition, standing)| standing.row(partition))
         .collect();
     print_table(COLUMNS, &rows)
+}
+
+/// Warns about each topic in which the group would skip new records although its lag is 0.
+pub(super) fn warn_of_offset_beyond_end(
+    group: &str,
+    standings: &BTreeMap<Partition, PartitionProgress>,
+) {
+    let mut beyond: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for ((topic, partition), progress) in standings {
+        if progress.committed > Some(progress.end) {
+            beyond.entry(topic).or_default().push(partition.to_string());
+        }
+    }
+    for (topic, partitions) in beyond {
+        notice!(
+            "ottla: warning: committed offsets in topic {topic} are beyond the end of the log, so \
+             the group can skip new records; stop its members, and run `ottla group reset {} \
+             --topics {topic} --partitions {} --to end --apply`",
+            value::shell_quote(&value::shown(group)),
+            partitions.join(",")
+        );
+    }
 }

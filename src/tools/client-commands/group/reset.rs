@@ -39,6 +39,9 @@ pub struct Args {
     /// Reset only these topics (default: all topics for which the group has committed offsets).
     #[arg(short, long = "topics", visible_alias = "topic", value_delimiter = ',', value_name = "TOPIC,...", value_parser = value::topic)]
     topics: Vec<String>,
+    /// Reset only these partitions of the topics (default: all).
+    #[arg(short, long, visible_alias = "partition", value_delimiter = ',', value_name = "PARTITION,...", requires = "topics", value_parser = value::number(0, i32::MAX))]
+    partitions: Vec<i32>,
     /// The position to reset the offsets to.
     #[arg(
         long,
@@ -73,7 +76,13 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let target = args
         .to
         .map_or_else(|| Target::Shift(args.shift.unwrap_or(0)), Target::To);
-    let after = target_offsets(&mut client, &args.topics, target, &before).await?;
+    let mut after = target_offsets(&mut client, &args.topics, target, &before).await?;
+    let is_missing = |index: &&i32| !after.keys().any(|it| it.1 == **index);
+    if let Some(index) = args.partitions.iter().find(is_missing) {
+        let why = format!("the topics have no partition {index} whose offset can be reset");
+        return Err(Failure::NotFound(why));
+    }
+    after.retain(|it, _| args.partitions.is_empty() || args.partitions.contains(&it.1));
     if after.is_empty() {
         let groups = available_groups(&mut client).await.unwrap_or_default();
         let similar = closest(&args.group, groups.iter().map(|it| &*it.group_id));
