@@ -88,7 +88,8 @@ fn check_replication(name: &str, topic: &Topic, findings: &mut Findings) {
     let replicas = topic.replication_factor;
     let majority = replicas / 2 + 1;
     let raise = format!(
-        "Create these topics with `ottla migrate copy --replication-factor {} --topics ...`.{}",
+        "A link's mirrors get Ottla's default replication factor. Without a link, create these \
+         topics with `ottla migrate copy --replication-factor {} --topics ...`.{}",
         (replicas + 1).max(3),
         match replicas {
             2 => " If applications create such topics, set topics.round_up_replication_factor.",
