@@ -18,4 +18,5 @@ mod registry_settings;
 mod released;
 mod rest_proxy;
 mod tables;
+mod unencoded;
 mod validation;

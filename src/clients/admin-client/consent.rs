@@ -48,6 +48,16 @@ impl Consent {
         }
     }
 
+    /// Returns the consent for a command that has only the flag `--yes`.
+    #[must_use]
+    pub fn unless(yes: bool) -> Self {
+        Self {
+            dry_run: false,
+            yes,
+            is_explicit: false,
+        }
+    }
+
     /// If `is_explicit` is set, only an implausible position needs a confirmation.
     #[must_use]
     pub fn explicit_if(self, is_explicit: bool) -> Self {

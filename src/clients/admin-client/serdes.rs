@@ -5,6 +5,7 @@
 //! before parsing a value, and drops the reservation before it produces.
 
 mod encoder;
+mod topic_subjects;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -21,6 +22,7 @@ pub use ottla_schema_budget::{MemoryBudget, Shortage};
 use ottla_state::schemas::Guid;
 use ottla_state::schemas::names::{context_of, qualify};
 use tokio::time::{Duration, Instant};
+pub use topic_subjects::{Encoding, RecordParts, TopicSubjects};
 
 use crate::registry::{self, RegisteredSchema, Registry, RegistryError, escape};
 
@@ -43,6 +45,9 @@ pub enum Part {
 }
 
 impl Part {
+    /// The key and the value.
+    pub const BOTH: [Self; 2] = [Self::Key, Self::Value];
+
     /// Returns `key` or `value`.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -52,14 +57,23 @@ impl Part {
         }
     }
 
+    /// Returns the name of the header that can name this part's schema.
+    #[must_use]
+    pub const fn header(self) -> &'static str {
+        match self {
+            Self::Key => KEY_HEADER,
+            Self::Value => VALUE_HEADER,
+        }
+    }
+
     /// Returns this part of a record, if it names a schema.
     #[must_use]
     pub fn framed(self, record: &Record) -> Option<Framed<'_>> {
-        let (name, data) = match self {
-            Self::Key => (KEY_HEADER, &record.key),
-            Self::Value => (VALUE_HEADER, &record.value),
+        let data = match self {
+            Self::Key => &record.key,
+            Self::Value => &record.value,
         };
-        let header = record.headers.iter().rfind(|it| it.key == name);
+        let header = record.headers.iter().rfind(|it| it.key == self.header());
         Framed::parse(header.and_then(|it| it.value.as_deref()), data.as_deref()?)
     }
 }
@@ -263,11 +277,15 @@ impl SchemaCache {
         choice: SchemaChoice<'_>,
         message: Option<&str>,
     ) -> Result<Encoder, RegistryError> {
+        let mut earlier_versions = 0;
         let (id, subject, warning) = match choice {
             SchemaChoice::Id(id, subject) => (id, subject, None),
             SchemaChoice::Version(subject, version, destination) => {
                 let chosen = registry::version(registry, subject, version, false).await?;
                 let warning = Box::pin(context_warning(registry, &chosen, destination)).await;
+                if version == "latest" {
+                    earlier_versions = chosen.version - 1;
+                }
                 (chosen.id, subject, warning)
             }
         };
@@ -293,6 +311,7 @@ impl SchemaCache {
         Ok(Encoder {
             id,
             warning,
+            may_miss_keys: earlier_versions > 0,
             prefix: framing::prefix(id, &message),
             schema,
             message,

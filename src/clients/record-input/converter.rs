@@ -2,9 +2,8 @@
 //! The schema's encoder gives a CSV cell its type, for example in `schema/avro/scalars`.
 
 use bytes::Bytes;
-use ottla_admin_client::serdes::{Encoder, Part};
+use ottla_admin_client::serdes::{Encoder, Encoding, Part, RecordParts, TopicSubjects};
 use ottla_schema::Input;
-use ottla_schema::framing::{KEY_HEADER, VALUE_HEADER};
 use ottla_schema::json::Json;
 use serde::Serializer as _;
 
@@ -19,6 +18,8 @@ use crate::table::TableRow;
 pub struct Converter {
     /// The warnings so far.
     pub notes: Notes,
+    /// The subjects of the topic that is written to.
+    pub subjects: TopicSubjects,
     options: Options,
     key: Option<PartEncoder>,
     value: Option<PartEncoder>,
@@ -37,6 +38,7 @@ impl Converter {
         }
         Self {
             notes,
+            subjects: TopicSubjects::default(),
             key: key.map(|it| PartEncoder::new(it, Part::Key, &options)),
             value: value.map(|it| PartEncoder::new(it, Part::Value, &options)),
             options,
@@ -65,10 +67,37 @@ impl Converter {
     /// it names to the new one.
     #[must_use]
     pub fn outdated_header(&self, part: Part) -> Option<&'static str> {
-        self.encoder(part).map(|_| match part {
-            Part::Key => KEY_HEADER,
-            Part::Value => VALUE_HEADER,
-        })
+        self.encoder(part).map(|_| part.header())
+    }
+
+    /// Warns if a record, as it will be stored, is encoded differently from the topic's others.
+    pub fn check_record(&mut self, record: RecordParts) {
+        for part in Part::BOTH {
+            if let Some(encoding) = record.encoding(part)
+                && let Some(warning) = self.take_schema_warning(part, encoding)
+            {
+                self.notes.add(&warning);
+            }
+        }
+        if let Some(key) = self.key.as_mut().filter(|_| record.is_tombstone)
+            && std::mem::take(&mut key.encoder.may_miss_keys)
+        {
+            let option = match self.options.frontend {
+                Frontend::Gateway => "the parameter key_schema_version",
+                _ => "`ottla produce --key-schema-version`",
+            };
+            self.notes.add(&format!(
+                "this tombstone erases only a key with schema id {}, but the key's subject has \
+                 earlier versions: write one for each with {option}",
+                key.encoder.id
+            ));
+        }
+    }
+
+    /// Returns a warning, at most once for each part, if its subject describes another encoding.
+    pub fn take_schema_warning(&mut self, part: Part, encoding: Encoding) -> Option<String> {
+        let advice = |subject: &str| self.options.frontend.schema_advice(part, subject);
+        self.subjects.take_warning(part, encoding, advice)
     }
 
     /// Returns an upper bound of the memory that converting a key or a JSON value needs.
@@ -199,17 +228,23 @@ pub struct FormRecord {
 pub fn encode_form(
     (key, key_encoder): (Option<Bytes>, Option<Encoder>),
     (value, value_encoder): (Option<Bytes>, Option<Encoder>),
+    headers: &[(String, Option<Vec<u8>>)],
+    subjects: TopicSubjects,
 ) -> Result<FormRecord, ConvertError> {
     let options = Options {
         frontend: Frontend::Console,
         ..Options::default()
     };
     let mut converter = Converter::new(options, key_encoder, value_encoder);
+    let key = key.map(|it| converter.text_key(it)).transpose()?;
+    let value = value.map(|it| converter.json(Part::Value, it));
+    let value = value.transpose()?;
+    converter.subjects = subjects;
+    let header = |name: &str| headers.iter().rfind(|it| it.0 == name)?.1.as_deref();
+    converter.check_record(RecordParts::new([key.as_deref(), value.as_deref()], header));
     Ok(FormRecord {
-        key: key.map(|it| converter.text_key(it)).transpose()?,
-        value: value
-            .map(|it| converter.json(Part::Value, it))
-            .transpose()?,
+        key,
+        value,
         warnings: converter.finish(),
     })
 }

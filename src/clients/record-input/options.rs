@@ -2,6 +2,7 @@
 
 use encoding_rs::{Encoding, UTF_8};
 use ottla_admin_client::registry::escape;
+use ottla_admin_client::serdes::Part;
 use ottla_cli_common::escape::unescape;
 use ottla_cli_common::value;
 use ottla_config::lenient;
@@ -41,6 +42,19 @@ impl Frontend {
             _ => escape(text),
         };
         self.option(&format!("{name} {quoted}"))
+    }
+
+    /// Says how to encode a key or a value with a subject's schema.
+    pub(crate) fn schema_advice(self, part: Part, subject: &str) -> String {
+        match (self, part) {
+            (Self::Console, _) => "select the format schema".to_owned(),
+            (Self::RestProxy, _) => format!(
+                "use the Content-Type of the schema's format, and pass {}_schema_id",
+                part.name()
+            ),
+            (_, Part::Key) => format!("pass {}", self.option(&format!("key-schema {subject}"))),
+            (_, Part::Value) => format!("pass {}", self.option(&format!("schema {subject}"))),
+        }
     }
 }
 

@@ -1,12 +1,15 @@
 //! What both produce APIs need to convert a record: its limits, its memory, and its errors.
 
+use std::sync::Arc;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use ottla_admin_client::serdes::Part;
+use ottla_admin_client::serdes::{Encoding, Part, TopicSubjects};
 use ottla_record_input::{ConvertError, Converter};
 
 use crate::error::{ApiError, ApiResult, SCHEMA_MISMATCH, TOO_LARGE};
+use crate::producer::OutgoingRecords;
 use crate::request::Request;
 
 /// The maximum size of a JSON value that is parsed into a tree, which takes many times as much.
@@ -58,6 +61,41 @@ pub(crate) async fn encode(
     match converter.encoder(part) {
         Some(_) => with_memory(request, converter, &json, |it| it.json(part, json.clone())).await,
         None => Ok(json),
+    }
+}
+
+/// Adds the warnings about records that are encoded differently from the topic's others.
+pub(crate) async fn check_encoding(
+    request: &Request,
+    topic: &str,
+    converter: &mut Converter,
+    records: &OutgoingRecords,
+) {
+    // This broker's metadata spares most requests the lookup, which applies the caller's ACLs.
+    let namespace = request.caller.as_ref().map_or("", |it| &it.namespace);
+    let may_warn = |part: Part| {
+        let found = request.context.controller.read(|it| {
+            let subject = it.subject_of_topic(namespace, topic, part == Part::Key)?;
+            Some((subject, Arc::clone(it.schemas_in(namespace))))
+        });
+        let Some((subject, store)) = found else {
+            return false;
+        };
+        let encodings = records.iter().filter_map(|it| it.parts().encoding(part));
+        let mut last = None;
+        encodings
+            .filter(|it| last.replace(*it) != Some(*it))
+            .any(|it| !matches!(it, Encoding::Id(id) if store.has_id(&subject, id)))
+    };
+    if Part::BOTH.into_iter().any(may_warn)
+        && let Ok(mut session) = request.session().await
+    {
+        converter.subjects = TopicSubjects::find(&mut session.client, topic).await;
+        session.give_back();
+    }
+    converter.notes.place = None;
+    for record in records.iter() {
+        converter.check_record(record.parts());
     }
 }
 

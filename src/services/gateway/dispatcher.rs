@@ -149,7 +149,7 @@ impl Dispatcher {
         let request = Request {
             pool: Arc::clone(&self.pool),
             limits: Arc::clone(&self.limits),
-            clock: Arc::clone(&self.context.clock),
+            context: Arc::clone(&self.context),
             table_namespace: Arc::clone(&self.table_namespace),
             caller,
             target,

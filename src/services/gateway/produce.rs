@@ -17,7 +17,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::convert::{encode, refusal, take_turns, with_memory};
+use crate::convert::{check_encoding, encode, refusal, take_turns, with_memory};
 use crate::error::{ApiError, ApiResult, BAD_REQUEST};
 use crate::producer::{self, OutgoingRecord, OutgoingRecords};
 use crate::request::{
@@ -246,6 +246,7 @@ pub(crate) async fn handle(request: &Request, topic: &str) -> ApiResult<Response
     };
     let read = reader.read(format).await;
     read.map_err(|error| refusal(&mut reader.converter, &error))?;
+    check_encoding(request, topic, &mut reader.converter, &reader.records).await;
     let mut warnings = reader.converter.finish();
     if is_dry_run {
         check_topic(topic)?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_admin_client::serdes::RecordParts;
 use ottla_client::partitioner::Partitioner;
 use ottla_client::sender::{AckedRecords, Sender};
 use ottla_client::{Client, ClientError};
@@ -42,6 +43,12 @@ pub(crate) struct OutgoingRecord {
 }
 
 impl OutgoingRecord {
+    pub(crate) fn parts(&self) -> RecordParts {
+        let headers = self.headers.as_deref().unwrap_or_default();
+        let header = |name: &str| headers.iter().rfind(|it| it.0 == name)?.1.as_deref();
+        RecordParts::new([self.key.as_deref(), self.value.as_deref()], header)
+    }
+
     /// Returns an upper bound on the record's size in a batch.
     pub(crate) fn size_bytes(&self) -> usize {
         let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
@@ -143,7 +150,7 @@ pub(crate) async fn write(
 ) -> (Vec<WrittenBatch>, ApiResult<()>) {
     let mut writer = Writer {
         records: &records.records,
-        now: request.clock.now().0,
+        now: request.context.clock.now().0,
         batch_bytes: BATCH_BYTES,
         pending: BTreeMap::new(),
         written: Vec::new(),

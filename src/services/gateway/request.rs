@@ -8,13 +8,13 @@ use std::time::Duration;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use ottla_base::clock::Clock;
 use ottla_client::{Client, Connection};
 use ottla_http_server::auth::Authorization;
 use ottla_http_server::body::{BodyLimits, Reservation};
 use ottla_http_server::target::{PARAMETERS_MAX, Target};
 use ottla_record_input::json::syntax_error;
 use ottla_record_input::notes::Notes;
+use ottla_server::Context;
 use ottla_state::metadata::names::check_name;
 use serde::Deserialize;
 use serde_json::Value;
@@ -33,7 +33,7 @@ const GROUP_BYTES_MAX: usize = 249;
 pub(crate) struct Request {
     pub(crate) pool: Arc<Pool>,
     pub(crate) limits: Arc<BodyLimits>,
-    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) context: Arc<Context>,
     pub(crate) table_namespace: Arc<str>,
     pub(crate) caller: Option<Authorization>,
     pub(crate) target: Target,

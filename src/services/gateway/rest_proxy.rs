@@ -18,7 +18,9 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
-use crate::convert::{IMPLICIT_TOMBSTONE, decode_base64, encode, refusal, take_turns};
+use crate::convert::{
+    IMPLICIT_TOMBSTONE, check_encoding, decode_base64, encode, refusal, take_turns,
+};
 use crate::error::{ApiError, ApiResult, INVALID, INVALID_SCHEMA, PARTITION_NOT_FOUND};
 use crate::producer::{self, OutgoingRecord, OutgoingRecords};
 use crate::request::{Request, check_topic, with_warnings};
@@ -379,6 +381,7 @@ pub(crate) async fn produce(
     converter.notes = notes;
     let records = convert_all(request, format, &mut converter, partition, &body.records).await;
     let records = records.map_err(|error| refusal(&mut converter, &error))?;
+    check_encoding(request, topic, &mut converter, &records).await;
     let warnings = converter.finish();
     // The schemas count against the budget that the broker needs to validate these records.
     drop(converter);

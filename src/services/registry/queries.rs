@@ -8,12 +8,15 @@ use ottla_state::schemas::{Guid, Name, SchemaStore, StoredSchema, Version};
 use ottla_state::topic_config::schema_context;
 use serde_json::json;
 
+use crate::access::Caller;
 use crate::error::{ApiError, ApiResult, SCHEMA_NOT_FOUND, TOO_LARGE};
 use crate::request::{Outcome, Request, VersionId, is_context, reply};
 use crate::wire::{Metadata, SchemaResponse};
 
 /// The maximum size of the schemas in one list.
 const LIST_BYTES_MAX: usize = 64 << 20;
+/// The maximum number of schema ids that are listed with a topic's subject.
+const TOPIC_IDS_MAX: usize = 1_000;
 
 /// Returns the readable subjects that match the `subjectPrefix` parameter. Without it, or with the
 /// wildcard context `:*:`, all contexts are listed.
@@ -191,6 +194,25 @@ pub(crate) fn context_with_id(store: &SchemaStore, hint: &str, id: i32) -> Optio
         .chain(others)
         .find(|it| store.has_id(it, id));
     found.map(|it| context_of(&it).to_owned())
+}
+
+/// Returns the subjects that describe a topic. A writer asks before it produces, so this does not
+/// wait for the controller.
+pub(crate) fn topic_subjects(caller: &Caller, topic: &str) -> String {
+    let [key, value] = [true, false].map(|is_key| {
+        let (subject, store) = caller.context.controller.read(|it| {
+            let subject = it.subject_of_topic(caller.namespace(), topic, is_key)?;
+            Some((subject, Arc::clone(it.schemas_in(caller.namespace()))))
+        })?;
+        let ids = store.versions(&subject).map(|it| it.id);
+        let mut ids: Vec<_> = ids.take(TOPIC_IDS_MAX + 1).collect();
+        ids.sort_unstable();
+        let ids = Some(ids).filter(|it| it.len() <= TOPIC_IDS_MAX);
+        caller
+            .sees(&subject)
+            .then(|| json!({ "subject": subject, "ids": ids }))
+    });
+    json!({ "key": key, "value": value }).to_string()
 }
 
 /// Returns the context that is configured for the topic of the subject `hint`, and whether the topic

@@ -277,6 +277,11 @@ impl Registry {
 
     async fn run(&self, request: RegistryRequest) -> ApiResult<String> {
         let job = Arc::new(self.job(request)?);
+        if let ("GET", ["topics", topic, "subjects"]) =
+            (&*job.caller.request.method, &job.target.path()[..])
+        {
+            return Ok(queries::topic_subjects(&job.caller, topic));
+        }
         if let Some(view) = views::addressed(&job.caller, &job.context, &job.target)? {
             return self.run_on_views(&job, vec![view]).await;
         }

@@ -9,9 +9,10 @@ use std::{io, thread};
 use hdrhistogram::Histogram;
 use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact;
+use ottla_admin_client::serdes::{Encoding, Part, TopicSubjects};
 use ottla_admin_client::topics::delete_topics;
 use ottla_cli_common::connect::{Connect, Failure, config};
-use ottla_cli_common::value;
+use ottla_cli_common::{notice, value};
 use ottla_client::{Client, ClientError, Endpoint, OffsetSpec, RETRY_PAUSE, Retry};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateTopicsRequest;
@@ -95,6 +96,12 @@ impl TopicArgs {
             return Err(Failure::Usage(format!(
                 "topic {name} has {count} partitions, not {wanted}: use --fresh to re-create it"
             )));
+        }
+
+        let mut subjects = TopicSubjects::find(client, &self.topic).await;
+        let advice = |_: &str| "run benchmarks on a topic of their own".to_owned();
+        if let Some(warning) = subjects.take_warning(Part::Value, Encoding::Plain, advice) {
+            notice!("ottla: warning: in a benchmark's records, {warning}");
         }
 
         let topic = self.wait_for_preferred_leaders(client, topic).await?;

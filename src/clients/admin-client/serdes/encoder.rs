@@ -12,6 +12,8 @@ pub struct Encoder {
     pub id: i32,
     /// Why the topic's consumers may misread what is encoded.
     pub warning: Option<String>,
+    /// Whether this is the latest of several versions, so that stored keys may have another id.
+    pub may_miss_keys: bool,
     pub(super) schema: Arc<Schema>,
     pub(super) message: Vec<i32>,
     pub(super) prefix: Vec<u8>,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use maud::html;
 use ottla_admin_client::impact;
-use ottla_admin_client::serdes::{Part, SchemaCache};
+use ottla_admin_client::serdes::{Part, SchemaCache, TopicSubjects};
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::host::units::now_ms;
 use ottla_client::Client;
@@ -61,6 +61,8 @@ pub(crate) async fn send<'a>(visit: &'a PageRequest, client: &'a mut Client) -> 
         visit,
         (key, key_encoder),
         (value.map(Bytes::from), value_encoder),
+        &headers,
+        TopicSubjects::find(client, &name).await,
     )
     .await?;
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use maud::{Markup, html};
 use ottla_admin_client::registry::{self, RegistryError};
-use ottla_admin_client::serdes::{Encoder, Part, SchemaCache, SchemaChoice};
+use ottla_admin_client::serdes::{Encoder, Part, SchemaCache, SchemaChoice, TopicSubjects};
 use ottla_admin_client::topics::latest_topic_configs;
 use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
@@ -118,6 +118,8 @@ pub(super) async fn encode(
     visit: &PageRequest,
     key: (Option<Bytes>, Option<Encoder>),
     value: (Option<Bytes>, Option<Encoder>),
+    headers: &[(&str, Option<&[u8]>)],
+    subjects: TopicSubjects,
 ) -> Result<FormRecord, Failure> {
     let cost = |part: &(Option<Bytes>, Option<Encoder>)| match part {
         (Some(text), Some(encoder)) => encoder.encoding_bytes(text),
@@ -131,9 +133,11 @@ pub(super) async fn encode(
     let reservation = visit.site.budget.reserve(bytes).await;
     let reservation = reservation.map_err(|shortage| failed(shortage.to_string()))?;
 
+    let owned = |it: &(&str, Option<&[u8]>)| (it.0.to_owned(), it.1.map(Vec::from));
+    let headers: Vec<_> = headers.iter().map(owned).collect();
     let encoding = tokio::task::spawn_blocking(move || {
         let _reservation = reservation;
-        encode_form(key, value)
+        encode_form(key, value, &headers, subjects)
     });
     let encoded = encoding.await.map_err(|error| failed(error.to_string()))?;
     encoded.map_err(|error| Failure::Usage(error.to_string()))

@@ -3,13 +3,14 @@
 use std::sync::{Arc, LazyLock};
 
 use ottla_base::ids::TopicId;
-use ottla_base::namespace::{MARK, local, split};
+use ottla_base::namespace::{MARK, local, qualify, split};
 
 use super::record::{Record, Topic};
 use super::state::ClusterMetadata;
 use crate::access::{Access, AccessChange, Client, Operation, ResourceType};
-use crate::schemas::{SchemaStore, SchemaUpdate};
+use crate::schemas::{SchemaStore, SchemaUpdate, names};
 use crate::tenants::{TenantChange, TenantRegistry, View};
+use crate::topic_config::schema_context;
 
 /// The security state of a deleted tenant, which allows nothing.
 static NO_ACCESS: LazyLock<Access> = LazyLock::new(|| Access {
@@ -110,6 +111,20 @@ impl ClusterMetadata {
                 .get(namespace)
                 .map_or_else(|| &*NO_SCHEMAS, |it| &it.schemas),
         }
+    }
+
+    /// Returns the subject `TOPIC-key` or `TOPIC-value` in a topic's context, if it has a version.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn subject_of_topic(&self, namespace: &str, topic: &str, is_key: bool) -> Option<String> {
+        let stored = self.topic(&qualify(namespace, topic));
+        let context = stored.and_then(|it| schema_context(&it.configs, is_key));
+        let subject = names::qualify(
+            context.as_ref().map_or(names::DEFAULT_CONTEXT, |it| &it.0),
+            &format!("{topic}-{}", if is_key { "key" } else { "value" }),
+        );
+        let mut versions = self.schemas_in(namespace).versions(&subject).rev();
+        versions.any(|it| !it.is_deleted).then_some(subject)
     }
 
     /// Returns whether the ACLs of a topic's tenant allow an operation to one of its ordinary users.

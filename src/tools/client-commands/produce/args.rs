@@ -84,6 +84,10 @@ pub struct Args {
     /// max.message.bytes requires it.
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 10, value_parser = quantity::size(1, 64_u32 << 20))]
     pub(super) batch_bytes: u32,
+    /// Do not ask on a terminal before writing data that the topic's subjects do not
+    /// describe. OTTLA_YES=1 also disables the question.
+    #[arg(long)]
+    pub(super) yes: bool,
     /// The output format.
     #[arg(long, value_enum, default_value_t)]
     pub(super) format: Format,

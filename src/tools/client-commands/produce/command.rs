@@ -3,12 +3,14 @@
 use std::io::{self, BufWriter};
 
 use bytes::Bytes;
-use ottla_admin_client::serdes::Part;
+use ottla_admin_client::consent::Consent;
+use ottla_admin_client::serdes::{Encoding, Part};
 use ottla_cli_common::connect::{self, Failure, Format};
 use ottla_cli_common::escape::unescape;
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_table};
+use ottla_client::Client;
 use ottla_client::partitioner::Partitioner;
 use ottla_client::sender::Sender;
 use ottla_protocol::compression::Compression;
@@ -59,6 +61,7 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
         )
         .await?;
     let key = common_key(args, &mut converter)?;
+    Box::pin(confirm_encoding(args, &files, &mut client, &mut converter)).await?;
     let highest = if args.shape.is_structured() {
         input.check(&args.shape, &converter)?
     } else {
@@ -112,6 +115,43 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     load.progress.erase();
     let report = report(args, &load.sink.batcher.sender);
     result.and(report)
+}
+
+/// On a terminal, asks before writing unencoded data to a topic that has a subject. That must happen
+/// before the input is read, so the arguments decide.
+async fn confirm_encoding(
+    args: &Args,
+    files: &[ValueFile],
+    client: &mut Client,
+    converter: &mut Converter,
+) -> Result<(), Failure> {
+    let consent = Consent::unless(args.yes);
+    if !consent.is_interactive() || args.shape.json {
+        return Ok(());
+    }
+    let has_keys = args.key.is_some()
+        || args.key_separator.is_some()
+        || converter.options().key_field.is_some();
+    let has_values = match files {
+        [] => !args.tombstone,
+        _ => files.iter().any(ValueFile::is_unencoded),
+    };
+    let mut effects = Vec::new();
+    for (part, is_written) in [(Part::Key, has_keys), (Part::Value, has_values)] {
+        let encoding = converter
+            .encoder(part)
+            .map_or(Encoding::Plain, |it| Encoding::Id(it.id));
+        if is_written
+            && !args.header.iter().any(|it| it.0 == part.header())
+            && let Some(warning) = converter.take_schema_warning(part, encoding)
+        {
+            effects.push(format!("write to topic {}; {warning}", args.topic));
+        }
+    }
+    if !effects.is_empty() {
+        consent.review_effects(client, effects).await?;
+    }
+    Ok(())
 }
 
 /// Prints the records. It reads the schemas, but neither looks up nor creates the topic.

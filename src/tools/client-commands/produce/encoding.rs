@@ -5,7 +5,7 @@ use std::time::Duration;
 use ottla_admin_client::http_registry::{self, RegistryLogin};
 use ottla_admin_client::registry::Registry;
 use ottla_admin_client::registry_command::Retrying;
-use ottla_admin_client::serdes::{Part, SchemaCache, SchemaChoice};
+use ottla_admin_client::serdes::{Part, SchemaCache, SchemaChoice, TopicSubjects};
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::value;
 use ottla_client::Client;
@@ -105,7 +105,12 @@ impl SchemaArgs {
                     .await?,
             );
         }
-        Ok((own.inner, Converter::new(shape.options(), key, value)))
+        let mut converter = Converter::new(shape.options(), key, value);
+        converter.subjects = match &mut other {
+            Some(other) => TopicSubjects::find_in(&mut other.inner, topic).await,
+            None => TopicSubjects::find(&mut own.inner, topic).await,
+        };
+        Ok((own.inner, converter))
     }
 }
 

@@ -7,8 +7,12 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use ottla_cli_common::connect::Failure;
 use ottla_record_input::decoded::LINE_MAX_BYTES;
+use ottla_schema::framing::Framed;
 
 use crate::input_file::{InputFile, stdin};
+
+/// The size of a magic byte and a GUID.
+const FRAMING_BYTES_MAX: u64 = 17;
 
 /// A file that becomes one record.
 pub(super) struct ValueFile {
@@ -66,6 +70,16 @@ impl ValueFile {
             what: format!("--file {}", self.path.display()),
             problem,
         }
+    }
+
+    /// Returns whether the file is known not to start with a schema id.
+    pub(super) fn is_unencoded(&self) -> bool {
+        let mut head = Vec::new();
+        let read = |file: File| file.take(FRAMING_BYTES_MAX).read_to_end(&mut head);
+        self.bytes.is_some()
+            && self.path != Path::new("-")
+            && File::open(&self.path).and_then(read).is_ok()
+            && Framed::parse(None, &head).is_none()
     }
 
     /// Fails if the file is known to exceed the limit.

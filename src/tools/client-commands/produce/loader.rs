@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_admin_client::serdes::Part;
+use ottla_admin_client::serdes::{Part, RecordParts};
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::host::units::now_ms;
 use ottla_cli_common::notice;
@@ -313,9 +313,6 @@ impl<'a, S: Sink> RecordLoader<'a, S> {
     }
 
     async fn add(&mut self, given: ParsedRecord) -> Result<(), Failure> {
-        for note in self.converter.notes.take() {
-            self.progress.note(&note);
-        }
         let ParsedRecord {
             partition,
             timestamp,
@@ -336,6 +333,10 @@ impl<'a, S: Sink> RecordLoader<'a, S> {
             value,
             headers,
         };
+        self.converter.check_record(RecordParts::of(&record));
+        for note in self.converter.notes.take() {
+            self.progress.note(&note);
+        }
         self.sink.add(partition, &record).await
     }
 }

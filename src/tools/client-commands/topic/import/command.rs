@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use indicatif::HumanDuration;
 use ottla_admin_client::impact;
+use ottla_admin_client::serdes::{Part, RecordParts, TopicSubjects};
 use ottla_cli_common::connect::{Failure, Format};
 use ottla_cli_common::host::units::now_ms;
 use ottla_cli_common::notice;
@@ -185,10 +186,18 @@ async fn import(
     let mut next = reader.next()?;
     for ((at, contents), (target, plan)) in chosen.iter().zip(plans) {
         let topic = target.open(&mut client, plan).await?;
+        let subjects = TopicSubjects::find(&mut client, &contents.name).await;
         let mut sender = Sender::new(client, topic, -1);
         sender.become_idempotent().await?;
         let mut batcher = Batcher::new(sender, plan.batch_bytes);
-        write(&mut batcher, (&mut reader, &mut next), *at, contents).await?;
+        write(
+            &mut batcher,
+            (&mut reader, &mut next),
+            *at,
+            contents,
+            subjects,
+        )
+        .await?;
         client = batcher.sender.into_client();
     }
     drop((reader, progress));
@@ -227,6 +236,7 @@ async fn write(
     (reader, next): (&mut Reader, &mut Option<Entry>),
     topic: usize,
     contents: &TopicContents,
+    mut subjects: TopicSubjects,
 ) -> Result<(), Failure> {
     let mut present: BTreeMap<i32, i64> = contents
         .present
@@ -253,6 +263,7 @@ async fn write(
             *left -= 1;
             continue;
         }
+        warn_of_encoding(&mut subjects, &contents.name, RecordParts::of(record));
         if !batcher.fits(*partition, *codec, record) {
             batcher.flush().await?;
         }
@@ -261,6 +272,17 @@ async fn write(
         }
     }
     Ok(batcher.flush().await?)
+}
+
+fn warn_of_encoding(subjects: &mut TopicSubjects, topic: &str, record: RecordParts) {
+    let advice = |_: &str| "an import copies bytes, so encode with `ottla produce`".to_owned();
+    for part in Part::BOTH {
+        if let Some(encoding) = record.encoding(part)
+            && let Some(warning) = subjects.take_warning(part, encoding, advice)
+        {
+            notice!("ottla: topic {topic}: in some records, {warning}");
+        }
+    }
 }
 
 fn report(args: &Args, chosen: &SelectedTopics) -> Result<(), Failure> {
