@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -106,8 +107,10 @@ class Prometheus:
         return min(datetime.fromisoformat(group["lastEvaluation"]).timestamp() for group in groups)
 
 
-def documented(heading: str) -> list[list[str]]:
-    """The rows of the first table under a heading of docs/guides/monitoring.md."""
-    text = (programs.TESTS.parent / "docs/guides/monitoring.md").read_text().partition(f"# {heading}\n")[2]
-    table = text[text.index("\n|") + 1 :].partition("\n\n")[0]
-    return [[cell.strip() for cell in line.split("|")[1:-1]] for line in table.splitlines()[2:]]
+def documented(heading: str, page: str = "docs/guides/monitoring.md") -> list[list[str]]:
+    """The rows of all tables in a section of a page, including its subsections."""
+    text = (programs.TESTS.parent / page).read_text()
+    _, level, rest = re.split(rf"(?m)^(#+) {re.escape(heading)}$", text)
+    section = re.split(rf"(?m)^#{{1,{len(level)}}} ", rest)[0]
+    lines = [line for table in re.findall(r"(?m)(?:^\|.*\n)+", section) for line in table.splitlines()[2:]]
+    return [[cell.strip() for cell in line.split("|")[1:-1]] for line in lines]

@@ -9,7 +9,8 @@ import re
 import signal
 import socket
 import subprocess
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -17,9 +18,14 @@ from features.migration.clusters import SECONDS, Shell, blocks
 from harness.brokers import ROOT, Ottla
 from harness.cluster import Cluster
 from harness.table import eventually
+from transcript import Step, matches, steps
 
 GUIDES = ROOT / "docs/guides"
 ADMIN_OFFSET = 552
+DIGITS = list("123456789")
+DISK_MEASURED = r"^write and sync +\d"
+DOCTOR_REACHED_BROKER = r"ok +broker-answers"
+POLL_SECONDS = 0.2
 BASE_PORTS = random.sample(range(12000, 19000, 40), 100)
 """Below the ephemeral ports, and spaced so that no two clusters overlap."""
 
@@ -72,6 +78,33 @@ class Page(Shell):
 
     def run(self) -> str:
         return self.sh(self.text())
+
+    def steps(self, heading: str | None = None) -> list[Step]:
+        """The commands of a section's `console` blocks, each with the output that the page shows."""
+        return [step for block in self.blocks("console", heading) for step in steps(block)]
+
+    def check(self, step: Step, varying: Iterable[str] = (), *, code: int = 0, repeat: bool = False) -> str:
+        """Runs a command, and compares its stdout and stderr with the page. `repeat` waits for that output.
+
+        Exported variables apply to later commands, as in one shell.
+        """
+        if export := re.fullmatch(r"export (\w+)=(\S+)( +#.*)?\n", step.command):
+            self.variables[export[1]] = export[2]
+            return ""
+        deadline = time.monotonic() + (SECONDS if repeat else 0)
+        while True:
+            *lines, status = self.sh(f"set +e; (set -e\n{step.command}) 2>&1; printf '\\n%s' $?").split("\n")
+            printed = "\n".join(lines)
+            if int(status) == code and matches(step.output, printed, varying):
+                return printed
+            assert time.monotonic() < deadline, (
+                f"$ {step.command}exits with {status} and prints:\n{printed}\nThe page shows:\n{step.output}"
+            )
+            time.sleep(POLL_SECONDS)
+
+    def session(self, heading: str | None = None, varying: Iterable[str] = (), repeat: str = "(?!)") -> str:
+        """Checks each step of a section, and returns all output. Commands that match `repeat` may need to wait."""
+        return "".join(self.check(it, varying, repeat=bool(re.search(repeat, it.command))) for it in self.steps(heading))
 
     def records(self, topic: str) -> list[str]:
         return sorted(self.sh(f"ottla consume {topic} --exit-at-end").splitlines())

@@ -1,4 +1,4 @@
-"""The shipped alert rules in a real Prometheus: each fault fires the alerts that docs/guides/monitoring.md names, and no other.
+"""The shipped alert rules in a real Prometheus: each fault fires the alerts that tests/README.md names, and no other.
 
 Several clusters suffer their faults at the same time, each as a job of the one Prometheus. So a rule that mixed
 clusters would fail, too. Every moment from the first scrape on counts towards one fault or towards the quiet end.
@@ -36,7 +36,7 @@ def scaled_rules() -> str:
 
 def expected() -> dict[str, set[str]]:
     """The alerts of each fault, as the document has them."""
-    rows = documented("Which fault fires what")
+    rows = documented("Which fault fires what", "tests/README.md")
     return {row[0].strip("`"): {f"Ottla{name}" for name in re.findall(r"`(\w+)`", row[-1])} for row in rows}
 
 

@@ -15,7 +15,17 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from confluent_kafka.admin import AdminClient, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
-from features.migration.clusters import GUIDE, KAFKA_VERSION, SCRAM, SECONDS, Shell, blocks, password, select_kafka
+from features.migration.clusters import (
+    GUIDE,
+    KAFKA_VERSION,
+    SCRAM,
+    SECONDS,
+    Shell,
+    blocks,
+    password,
+    scripts,
+    select_kafka,
+)
 from harness.brokers import Kafka
 from harness.cluster import Cluster
 from harness.login import Login
@@ -31,10 +41,11 @@ OTTLA_SECURED, KAFKA_PLAINTEXT, KAFKA_SECURED, KAFKA_PROXIED, PROXY, KAFKA_DISTA
 ZOOKEEPER_AUTHORIZER = "kafka.security.authorizer.AclAuthorizer"
 KRAFT_AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 JAVA = ("java", "-Xmx384m", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.showDateTime=true")
+LINKS_GUIDE = GUIDE.with_name("cluster-links.md")
 
 
-def guide(heading: str, language: str = "sh") -> list[str]:
-    return [block.strip() for block in blocks(heading, language, GUIDE.with_name("cluster-links.md"))]
+def guide(heading: str) -> list[str]:
+    return scripts(heading, LINKS_GUIDE)
 
 
 def properties(settings: dict[str, object]) -> str:
@@ -134,7 +145,7 @@ class Clusters(Shell):
             mkdir links
             cp certs/ca.crt links/kafka-ca.crt
         """)
-        (profile,) = guide("Create a link", "properties")
+        (profile,) = blocks("Create a link", "properties", LINKS_GUIDE)
         (self.home / "links" / "old.properties").write_text(profile.replace("kafka-1:9093", self.remote))
 
     def kafka_listeners(self, broker: int) -> dict[str, object]:

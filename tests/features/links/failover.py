@@ -13,7 +13,7 @@ from itertools import count, product
 from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
-from features.migration.clusters import GUIDE, SECONDS, Shell, blocks, password
+from features.migration.clusters import GUIDE, SECONDS, Shell, password, scripts
 from harness.cluster import Cluster
 from harness.table import expect
 
@@ -30,7 +30,7 @@ ABANDONED_SECONDS = 20
 
 
 def commands(heading: str) -> list[str]:
-    return [block.strip() for block in blocks(heading, guide=GUIDE.with_name("failover.md"))]
+    return scripts(heading, GUIDE.with_name("failover.md"))
 
 
 class Sites(Shell):
@@ -277,7 +277,7 @@ def lose_east(sites: Sites, application: Application, by_pause: bool) -> None:
 
 
 def fail_over(sites: Sites, application: Application) -> None:
-    (command,) = commands("Fail over")
+    (command,) = (it for it in commands("Fail over") if "--apply" in it)
     plans = sites.json(f"{command} --timeout 60")["plans"]
     expect("partitions", {topic: len(it) for topic, it in plans.items()}, dict.fromkeys(TOPICS, PARTITIONS))
     assert all(len(it["aborted"]) >= 2 for it in plans[TRANSACTIONAL]), plans

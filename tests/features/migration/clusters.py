@@ -51,11 +51,17 @@ def java_login(user: str) -> str:
 
 
 def blocks(heading: str, language: str = "sh", guide: Path = GUIDE) -> list[str]:
-    """The code blocks in a section of a guide, or in its introduction if `heading` is empty."""
+    """The code blocks in a section of a guide, or in its introduction if `heading` is empty. `language` is a regex."""
     text = guide.read_text()
     section = (text.split(f"\n## {heading}\n")[1] if heading else text).split("\n## ")[0]
     found = re.findall(rf"^ *```{language}\n(.*?)^ *```$", section, re.DOTALL | re.MULTILINE)
     return [textwrap.dedent(block) for block in found]
+
+
+def scripts(heading: str, guide: Path) -> list[str]:
+    """A section's `sh` and `console` blocks, without prompts and output. A prompt's command must fit on its line."""
+    found = blocks(heading, "(?:sh|console)", guide)
+    return ["\n".join(re.findall(r"^\$ (.*)", block, re.MULTILINE)) or block.strip() for block in found]
 
 
 @dataclass

@@ -12,7 +12,7 @@ use super::finding::{Check, Finding, Observation, Severity};
 use crate::descriptors::DescriptorBudget;
 use crate::host::{LocalBroker, Process};
 
-/// The open file limit that `docs/guides/operations.md` recommends.
+/// The open file limit that `docs/guides/deploying.md` recommends.
 const OPEN_FILES_ADVISED: u64 = 65_536;
 /// The kernel's default of `vm.max_map_count`.
 const MAPS_ADVISED: u64 = 65_530;
