@@ -225,36 +225,6 @@ fn shipped_text(source: &Source) -> String {
     without_comments(&source.text[..source.shipped.trim_end().len()])
 }
 
-/// Returns the links to sections that do not exist. `read` loads a document relative to the page.
-pub fn dead_sections(page: &str, read: impl Fn(&str) -> String) -> Vec<String> {
-    let anchor = |heading: &str| {
-        let kept = heading
-            .trim_start_matches('#')
-            .trim()
-            .chars()
-            .filter(|c| c.is_alphanumeric() || " -_".contains(*c));
-        kept.collect::<String>().to_lowercase().replace(' ', "-")
-    };
-    let links = page
-        .split("](")
-        .skip(1)
-        .filter_map(|rest| rest.split(')').next()?.split_once('#'));
-    let is_dead = |(file, section): &(&str, &str)| {
-        let text = if file.is_empty() {
-            page.to_owned()
-        } else {
-            read(file)
-        };
-        !text
-            .lines()
-            .any(|line| line.starts_with('#') && anchor(line) == *section)
-    };
-    links
-        .filter(is_dead)
-        .map(|(file, section)| format!("{PAGE}: there is no section {file}#{section}"))
-        .collect()
-}
-
 /// Runs the rule on one file and one message table.
 fn check(code: &str, rows: &str) -> Vec<String> {
     unexplained(
@@ -337,15 +307,4 @@ fn a_wrong_incomplete_or_stale_troubleshooting_row_is_reported() {
             "{row}: {found:?}"
         );
     }
-}
-
-#[test]
-fn a_link_to_a_missing_section_is_reported() {
-    let page = "## The disk\n[a](#the-disk), [b](o.md#a-brokers-disk-is-full), [c](o.md), \
-                [d](o.md#the-disk)";
-    let found = dead_sections(page, |_| "## A broker's disk, is full".to_owned());
-    assert_eq!(
-        found,
-        [format!("{PAGE}: there is no section o.md#the-disk")]
-    );
 }

@@ -198,12 +198,12 @@ fn the_repository_passes_all_tidy_checks() {
     for document in documents(root) {
         let text = fs::read_to_string(root.join(&document)).expect("documents are UTF-8");
         found.extend(used::dead_paths(root, &document, &text));
+        found.extend(used::dead_sections(&document, &text, |name| {
+            fs::read_to_string(root.join(&document).with_file_name(name)).unwrap_or_default()
+        }));
     }
     let page = fs::read_to_string(root.join(logged::PAGE)).expect("the page is readable");
     found.extend(logged::unexplained(&sources, &page));
-    found.extend(logged::dead_sections(&page, |name| {
-        fs::read_to_string(root.join("docs/guides").join(name)).unwrap_or_default()
-    }));
     let gitignore = fs::read_to_string(root.join(".gitignore")).expect(".gitignore is readable");
     found.extend(top_level(&names_in(root), &gitignore));
     assert!(

@@ -226,3 +226,39 @@ fn a_documented_path_that_does_not_exist_is_reported() {
     assert_eq!(found.len(), 3, "{found:?}");
     assert_eq!(found[0], "docs/x.md:1: there is no src/gone.rs");
 }
+
+/// Returns a document's links to sections that do not exist. `read` loads a page relative to it.
+pub fn dead_sections(name: &str, text: &str, read: impl Fn(&str) -> String) -> Vec<String> {
+    let anchor = |heading: &str| {
+        let title = heading.trim_start_matches('#').trim().chars();
+        let kept = title.filter(|c| c.is_alphanumeric() || " -_".contains(*c));
+        kept.collect::<String>().to_lowercase().replace(' ', "-")
+    };
+    let has = |text: &str, section: &str| {
+        outside_fences(text).any(|(_, line)| line.starts_with('#') && anchor(line) == section)
+    };
+    let mut found = Vec::new();
+    for (number, line) in outside_fences(text) {
+        let links = line.split("](").skip(1);
+        for (file, section) in links.filter_map(|it| it.split(')').next()?.split_once('#')) {
+            let exists = match file {
+                "" => has(text, section),
+                _ => file.contains(':') || has(&read(file), section),
+            };
+            if !exists {
+                found.push(format!(
+                    "{name}:{number}: there is no section {file}#{section}"
+                ));
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn a_link_to_a_missing_section_is_reported() {
+    let page = "## The disk\n[a](#the-disk), [b](o.md#a-brokers-disk-is-full), [c](o.md), \
+                [d](o.md#the-disk)";
+    let found = dead_sections("x.md", page, |_| "## A broker's disk, is full".to_owned());
+    assert_eq!(found, ["x.md:2: there is no section o.md#the-disk"]);
+}
