@@ -218,6 +218,8 @@ pub struct FormRecord {
     pub value: Option<Bytes>,
     /// What may have been meant differently.
     pub warnings: Vec<String>,
+    /// How the record differs from what the topic's subjects describe.
+    pub schema_warnings: Vec<String>,
 }
 
 /// Encodes one key and one value like a line of `ottla produce`. Each comes with its schema, if it
@@ -239,12 +241,14 @@ pub fn encode_form(
     let key = key.map(|it| converter.text_key(it)).transpose()?;
     let value = value.map(|it| converter.json(Part::Value, it));
     let value = value.transpose()?;
+    let warnings = converter.finish();
     converter.subjects = subjects;
     let header = |name: &str| headers.iter().rfind(|it| it.0 == name)?.1.as_deref();
     converter.check_record(RecordParts::new([key.as_deref(), value.as_deref()], header));
     Ok(FormRecord {
         key,
         value,
-        warnings: converter.finish(),
+        warnings,
+        schema_warnings: converter.finish(),
     })
 }
