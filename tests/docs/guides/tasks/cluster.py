@@ -20,6 +20,8 @@ REPLICA_ORDER = r"\b\d,\d,\d\b"
 WITHOUT_BROKER_2 = r"\b[13] +\d,\d,\d +(1,3|3,1)\b"
 """A partition's leader, replicas and in-sync replicas."""
 LEADER_AND_EPOCH = r"(?<=^\d) +\d +\d+(?= +\d,)"
+HOST_DISK = (r"(?<=^Balancer     )(balanced|blocked)$", r"(?<=partition\(s\))(\n\nCannot fix:\nGOAL .*(\ndisk-space .*)+)?")
+"""The brokers share the host's disk. If that is fairly full, the balancer reports this one goal as blocked."""
 
 
 def in_rack(zone: str) -> str:
@@ -78,7 +80,7 @@ def deploying(page: Page) -> None:
 def operations(page: Page) -> None:
     cluster = example_cluster(page)
     page.session(varying=STATUS, repeat="status")
-    page.session("Balancing", repeat="balance")
+    page.session("Balancing", HOST_DISK, repeat="balance")
 
     first = cluster.brokers[1]
     page.places["/etc/ottla/ottla.toml"] = str(first.file)
@@ -172,7 +174,7 @@ def racks(page: Page) -> None:
 
     spread, balanced, two_racks = page.steps()
     page.check(spread, STATUS, repeat=True)
-    page.check(balanced, repeat=True)
+    page.check(balanced, HOST_DISK, repeat=True)
 
     third = cluster.brokers[3]
     third.stop()
