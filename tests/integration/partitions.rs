@@ -4,8 +4,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use ottla_admin_client::cluster_status::list_reassignments;
+use ottla_client::sender::Sender;
 use ottla_client::{Client, Credentials, OffsetSpec};
+use ottla_protocol::compression::Compression;
 use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::record::NewRecord;
 use serde_json::{Value, json};
 
 use crate::dev::Dev;
@@ -205,6 +208,27 @@ fn an_offset_lookup_follows_a_moved_leader(dev: &Dev) {
     };
     let ends = tokio::runtime::Runtime::new().unwrap().block_on(look_up);
     assert_eq!(ends.unwrap()[&0].offset, 1);
+}
+
+/// A retry waits only for its own partitions, so its metadata can lack the leaders of others.
+#[test]
+fn a_sender_looks_up_a_leader_that_its_metadata_lacks() {
+    let broker = Process::start(&[]);
+    let send = async {
+        let (bootstrap, timeout) = ([broker.address().to_string()], Duration::from_secs(30));
+        let mut client = Client::connect(&bootstrap, Credentials::default(), timeout).await?;
+        let mut topic = client.topic("t", true).await?;
+        topic.partitions[0].leader_id = -1;
+        let mut sender = Sender::new(client, topic, -1);
+        let mut batch = sender.batch(0, Compression::None);
+        batch.push(&NewRecord::default());
+        sender
+            .send([(0, batch)].into())
+            .await
+            .map(|()| sender.records())
+    };
+    let sent = tokio::runtime::Runtime::new().unwrap().block_on(send);
+    assert_eq!(sent.unwrap(), 1);
 }
 
 /// `can-stop` and `unsafe-recover` would otherwise overlook the new replica sets.

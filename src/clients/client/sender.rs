@@ -287,12 +287,18 @@ impl Sender {
         until: &mut Instant,
     ) -> Result<Option<ClientError>, ClientError> {
         let partitions: Vec<i32> = left.keys().copied().collect();
-        if let Err(ClientError::NoLeader { .. }) = group_by_leader(&self.topic, &partitions) {
+        // The last lookup may have waited only for the leaders of other partitions.
+        let mut leaders = group_by_leader(&self.topic, &partitions)?;
+        if leaders
+            .keys()
+            .any(|it| !self.client.brokers().contains_key(it))
+        {
             self.find_leaders(&partitions).await?;
+            leaders = group_by_leader(&self.topic, &partitions)?;
         }
         let mut errors = Vec::new();
         let mut asked = Vec::new();
-        for (leader, partitions) in group_by_leader(&self.topic, &partitions)? {
+        for (leader, partitions) in leaders {
             let request = self.request(&partitions, left);
             match self.send_to(leader, &request).await {
                 Ok(waited) => {
