@@ -4,8 +4,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use ottla_admin_client::cluster_status::list_reassignments;
+use ottla_client::reader::{FetchOptions, fetch};
 use ottla_client::sender::Sender;
-use ottla_client::{Client, Credentials, OffsetSpec};
+use ottla_client::{Client, ClientError, Credentials, OffsetSpec};
 use ottla_protocol::compression::Compression;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::record::NewRecord;
@@ -229,6 +230,42 @@ fn a_sender_looks_up_a_leader_that_its_metadata_lacks() {
     };
     let sent = tokio::runtime::Runtime::new().unwrap().block_on(send);
     assert_eq!(sent.unwrap(), 1);
+}
+
+/// An export reads the metadata of all its topics first, so that can name a broker that has since died.
+#[test]
+fn a_leader_that_the_metadata_lacks_is_a_retriable_error() {
+    let broker = Process::start(&[]);
+    let read = async {
+        let (bootstrap, timeout) = ([broker.address().to_string()], Duration::from_secs(30));
+        let mut client = Client::connect(&bootstrap, Credentials::default(), timeout).await?;
+        let mut topic = client.topic("t", true).await?;
+        // The leader is ready once it has acknowledged a record.
+        let mut sender = Sender::new(client, topic.clone(), -1);
+        let mut batch = sender.batch(0, Compression::None);
+        batch.push(&NewRecord::default());
+        sender.send([(0, batch)].into()).await?;
+        let mut client = sender.into_client();
+
+        for leader in [-1, 7] {
+            topic.partitions[0].leader_id = leader;
+            let options = FetchOptions {
+                max_bytes: 1024,
+                partition_bytes: 1024,
+                max_wait: Duration::ZERO,
+                reads_committed: false,
+            };
+            let fetched = fetch(&mut client, vec![(&topic, [(0, 0)].into())], options).await?;
+            let failed = fetched[0].as_ref().err().expect("the fetch has no leader");
+            assert!(matches!(failed.error, ClientError::NoLeader { .. }));
+
+            let ends = client.list_offsets(&topic, &[0], OffsetSpec::End).await?;
+            assert_eq!(ends[&0].offset, 1);
+        }
+        Ok::<(), ClientError>(())
+    };
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.block_on(read).unwrap();
 }
 
 /// `can-stop` and `unsafe-recover` would otherwise overlook the new replica sets.

@@ -21,7 +21,8 @@ const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 fn is_leader_change(error: &ClientError) -> bool {
-    error.code() == Some(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+    matches!(error, ClientError::NoLeader { .. })
+        || error.code() == Some(ErrorCode::NOT_LEADER_OR_FOLLOWER)
 }
 
 /// The position to look up with ListOffsets.
@@ -45,6 +46,23 @@ pub struct ListedOffset {
 }
 
 impl Client {
+    /// Fails with a retriable error unless the latest Metadata response lists a partition's leader.
+    /// `topic` may be older than that response, or name broker -1.
+    pub(crate) fn check_leader(
+        &self,
+        topic: &MetadataResponseTopic,
+        partition: i32,
+        leader: i32,
+    ) -> Result<(), ClientError> {
+        if self.brokers().contains_key(&leader) {
+            return Ok(());
+        }
+        Err(ClientError::NoLeader {
+            topic: topic.name.as_deref().unwrap_or_default().to_owned(),
+            partition,
+        })
+    }
+
     /// Looks up an offset in each of the given partitions of a topic. Follows leaders that have
     /// changed since `topic` was read.
     ///
@@ -79,6 +97,7 @@ impl Client {
     ) -> Result<BTreeMap<i32, ListedOffset>, ClientError> {
         let mut found = BTreeMap::new();
         for (leader, partitions) in group_by_leader(topic, partitions)? {
+            self.check_leader(topic, partitions[0], leader)?;
             self.list_offsets_of(leader, topic, &partitions, what, &mut found)
                 .await?;
         }
@@ -175,7 +194,8 @@ pub fn fetch_request(
     }
 }
 
-/// Groups the given partitions of a topic by leader.
+/// Groups the given partitions of a topic by leader. A leader can be -1 or offline, so a caller must
+/// check that [`Client::brokers`] has it.
 ///
 /// # Errors
 /// Fails if one of the partitions does not exist.

@@ -128,9 +128,17 @@ pub fn fetch<'a>(
 ) -> BoxFuture<'a, Result<Fetched, ClientError>> {
     Box::pin(async move {
         let mut requests: BTreeMap<i32, FetchRequest> = BTreeMap::new();
+        let mut fetched = Fetched::new();
         for (topic, offsets) in topics {
             let partitions: Vec<i32> = offsets.keys().copied().collect();
             for (leader, partitions) in group_by_leader(topic, &partitions)? {
+                if let Err(error) = client.check_leader(topic, partitions[0], leader) {
+                    fetched.push(Err(Box::new(FetchError {
+                        position: None,
+                        error,
+                    })));
+                    continue;
+                }
                 let mut part =
                     options.request(topic, partitions.iter().map(|it| (*it, offsets[it])));
                 let request = requests.entry(leader);
@@ -141,7 +149,6 @@ pub fn fetch<'a>(
         }
 
         let timeout = client.timeout() + options.max_wait;
-        let mut fetched = Fetched::new();
         for (leader, response) in client
             .call_each(Vec::from_iter(requests.clone()), timeout)
             .await
