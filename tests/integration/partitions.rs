@@ -13,6 +13,8 @@ use ottla_protocol::record::NewRecord;
 use serde_json::{Value, json};
 
 use crate::dev::Dev;
+use crate::support::cli::output_text;
+use crate::support::cluster::Cluster;
 use crate::support::process::Process;
 
 /// Runs a command that must succeed, and returns its output.
@@ -290,4 +292,16 @@ fn partitions_are_reassigned_and_leaders_are_moved() {
     mistakes_are_rejected(&dev);
     an_offset_lookup_follows_a_moved_leader(&dev);
     a_moved_leader_stays_moved(&mut dev);
+}
+
+/// Only the controller leader answers this request.
+#[test]
+fn the_balancer_is_reached_through_any_broker() {
+    let cluster = Cluster::start(|_| Vec::new());
+    for id in 1..=3 {
+        let pause = ["cluster", "balance", "--pause", "--format", "json"];
+        let report = output_text(cluster.broker(id).address(), &pause, b"");
+        let report: Value = serde_json::from_str(&report).unwrap();
+        assert_eq!(report["state"], "paused", "through broker {id}");
+    }
 }

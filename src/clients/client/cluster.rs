@@ -274,7 +274,8 @@ impl Client {
     }
 
     /// Sends a request to the controller, or to any broker if the controller is unknown. Any Ottla
-    /// broker forwards it, and follows a failover that this client would miss.
+    /// broker forwards Kafka's requests, and follows a failover that this client would miss. It does
+    /// not forward those of Ottla's admin API.
     ///
     /// # Errors
     /// Fails if no response arrives. The caller must check the error codes in the response.
@@ -282,7 +283,8 @@ impl Client {
         &mut self,
         request: &R,
     ) -> Result<R::Response, ClientError> {
-        if self.first.is_ottla() || !self.brokers.contains_key(&self.controller) {
+        let is_forwarded = self.first.is_ottla() && !R::API.is_extension();
+        if is_forwarded || !self.brokers.contains_key(&self.controller) {
             return self.call_any(request).await;
         }
         self.call_broker(self.controller, request).await
