@@ -66,7 +66,8 @@ pub(super) fn warn_of_offset_beyond_end(
         notice!(
             "ottla: warning: committed offsets in topic {topic} are beyond the end of the log, so \
              the group can skip new records; stop its members, and run `ottla group reset {} \
-             --topics {topic} --partitions {} --to end --apply`",
+             --topics {topic} --partitions {} --to end --apply`. If producers have written since the \
+             loss, pass its time to --to instead",
             value::shell_quote(&value::shown(group)),
             partitions.join(",")
         );
