@@ -20,6 +20,8 @@ const FINISH_MAX: Duration = Duration::from_secs(120);
 #[derive(Default)]
 struct Model {
     accepted: BTreeSet<String>,
+    /// How often each message was sent, less how often a confirmed commit has received it.
+    unfinished: BTreeMap<String, usize>,
     /// What a consumer has accepted, or the relay has copied.
     handled: BTreeSet<String>,
     /// What the relay has tried to commit.
@@ -40,7 +42,8 @@ pub struct Run<'a> {
 
 impl Model {
     /// `own` has what the client holds in its open transaction.
-    fn check_order(&self, text: &str, own: &[String]) {
+    fn check_delivery(&self, text: &str, own: &[String]) {
+        assert!(self.unfinished[text] > 0, "finished-redelivered: {text}");
         let (group, number) = text.split_once(' ').expect("a group and a number");
         let previous = number
             .parse::<u32>()
@@ -148,6 +151,10 @@ impl<'a> Run<'a> {
                 )
             };
             let mut in_flight: BTreeMap<_, _> = unaccepted.iter().map(send).collect();
+            for text in &*unaccepted {
+                let mut model = self.model.borrow_mut();
+                *model.unfinished.entry(text.clone()).or_default() += 1;
+            }
             while !in_flight.is_empty() {
                 if let Frame::Accepted(first, last) = connection.next().await? {
                     for (_, text) in in_flight.extract_if(first..=last, |_, _| true) {
@@ -181,7 +188,7 @@ impl<'a> Run<'a> {
             self.world.sleep(0..30).await;
             let mut model = self.model.borrow_mut();
             if queue == TOPIC {
-                model.check_order(&text, &[]);
+                model.check_delivery(&text, &[]);
                 model.handled.insert(text);
             } else {
                 let (number, text) = text.split_once(':').expect("a transaction and a text");
@@ -226,7 +233,7 @@ impl<'a> Run<'a> {
             self.model.borrow_mut().transactions.push(Some(false));
             connection.client.flow(3, round * BATCH, BATCH, true);
             while let Frame::Message(delivery, text) = connection.next().await? {
-                self.model.borrow().check_order(&text, &own);
+                self.model.borrow().check_delivery(&text, &own);
                 connection.client.accept(delivery, Some(&id));
                 (0..2).for_each(|handle| {
                     _ = connection.client.send(
@@ -243,11 +250,16 @@ impl<'a> Run<'a> {
                 let mut model = self.model.borrow_mut();
                 model.transactions[number] = None;
                 model.sent.extend(own.iter().map(|it| (number, it.clone())));
-                model.relayed.extend(own);
+                model.relayed.extend(own.iter().cloned());
             }
             let request = connection.client.discharge(2, &id, !commits);
             assert_eq!(connection.next().await?, Frame::Accepted(request, request));
             self.model.borrow_mut().transactions[number] = Some(commits);
+            for text in own.into_iter().filter(|_| commits) {
+                let mut model = self.model.borrow_mut();
+                let count = model.unfinished.entry(text).or_default();
+                *count = count.saturating_sub(1);
+            }
             self.world.sleep(0..300).await;
         }
         None

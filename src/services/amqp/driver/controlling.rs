@@ -98,12 +98,7 @@ impl Driver {
                 );
                 self.start(committed, move |driver, committed| {
                     if let Err(WriteError::Unknown(fault)) = &committed {
-                        // Clients take any rejection of a commit for a rollback.
-                        let why = format!(
-                            "A transaction may or may not have been committed: {}",
-                            fault.description
-                        );
-                        driver.close(&Fault::new(condition::INTERNAL_ERROR, why));
+                        driver.close_in_doubt(&fault.description);
                     }
                     let fault = committed
                         .err()
@@ -113,6 +108,12 @@ impl Driver {
             }
         }
         Ok(())
+    }
+
+    /// Ends the connection, because clients take any rejection of a commit for a rollback.
+    fn close_in_doubt(&mut self, why: &str) {
+        let why = format!("A transaction may or may not have been committed: {why}");
+        self.close(&Fault::new(condition::INTERNAL_ERROR, why));
     }
 
     fn locks_of(&self, settlements: &[Settlement]) -> Result<Vec<Locks>> {
@@ -158,7 +159,10 @@ impl Driver {
                 _ => None,
             })
             .collect();
-        self.start(join_all(acknowledged), move |driver, _| {
+        self.start(join_all(acknowledged), move |driver, applied| {
+            if is_committed && applied.contains(&Ok(false)) {
+                driver.close_in_doubt("The messages that it received may be delivered again.");
+            }
             // Qpid JMS takes the condition amqp:transaction:rollback for an unknown outcome.
             let fault = fault.map(|it| {
                 Fault::new(

@@ -60,7 +60,7 @@ struct Batch {
     /// Whether it finishes a record with a key, for which another consumer may wait.
     has_keys: bool,
     confirmations: Vec<(u32, Outcome)>,
-    waiters: Vec<oneshot::Sender<()>>,
+    waiters: Vec<oneshot::Sender<bool>>,
 }
 
 pub(super) struct QueueConsumer {
@@ -184,8 +184,8 @@ impl QueueConsumer {
         self.held.get(&tag).map(|it| it.lock.clone())
     }
 
-    /// Returns what is ready once the acknowledgements so far have been answered.
-    pub(super) fn acknowledged(&mut self) -> oneshot::Receiver<()> {
+    /// Returns whether the acknowledgements so far were applied. It is canceled if none is pending.
+    pub(super) fn acknowledged(&mut self) -> oneshot::Receiver<bool> {
         let (sender, receiver) = oneshot::channel();
         let batch = if self.next.locks.is_empty() {
             self.sent.as_mut()
@@ -371,7 +371,11 @@ impl QueueConsumer {
 
     /// Ends the batch in flight.
     pub(super) fn confirm(&mut self, is_applied: bool, common: &mut Common) {
-        for (delivery, outcome) in self.sent.take().unwrap_or_default().confirmations {
+        let batch = self.sent.take().unwrap_or_default();
+        for waiter in batch.waiters {
+            _ = waiter.send(is_applied);
+        }
+        for (delivery, outcome) in batch.confirmations {
             common.protocol.confirm(
                 self.id,
                 delivery,
