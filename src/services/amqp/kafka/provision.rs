@@ -119,9 +119,13 @@ impl Caller {
         if let Some(topic) = self.find_topic(name).await? {
             return Ok(topic);
         }
-        self.check_may_create(name, &format!("ottla topic create {name}"))?;
-        let _turn = self.clients.acquire().await;
         let configs = [(WAIT_FOR_QUEUES, "true"), (RETENTION_QUEUES, "declared")];
+        let flags = configs.map(|(key, value)| format!("--config {key}={value}"));
+        self.check_may_create(
+            name,
+            &format!("ottla topic create {name} {}", flags.join(" ")),
+        )?;
+        let _turn = self.clients.acquire().await;
         create_topic_if_missing(&mut self.new_client().await?, name, Some(1), &configs).await?;
         self.created_topic(name).await
     }
