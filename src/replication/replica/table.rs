@@ -32,9 +32,13 @@ impl Replica {
     /// Returns whether a compaction pass could remove records that the table needs.
     #[must_use]
     pub fn table_prevents_compaction(&self) -> bool {
-        self.compaction_pauses.load(Ordering::SeqCst) > 0
-            || (self.config().has_table
-                && self.machine.lock().table().is_some_and(|it| it.is_append))
+        self.compaction_pauses.load(Ordering::SeqCst) > 0 || self.has_append_table()
+    }
+
+    /// Returns whether the topic has a table with a row for every record.
+    #[must_use]
+    pub fn has_append_table(&self) -> bool {
+        self.config().has_table && self.machine.lock().table().is_some_and(|it| it.is_append)
     }
 
     /// Pauses compaction, so that two reads of the log see the same latest values.

@@ -82,6 +82,7 @@ class Operations:
         topic = self.topic("policy", 10)
         topic.alter({"cleanup.policy": "compact"})
         topic.wait_for(state="policy-changed")
+        expect_in(failure(topic.bootstrap, "topic", "compact", topic.name), "ottla table rebuild")
         topic.write(numbered(4))
         topic.ottla("table", "rebuild", topic.name, "--apply", "--yes")
         expect("rows", len(self.pyiceberg.read(topic.catch_up(rows=10, has_latest_values=True)["location"])), 10)

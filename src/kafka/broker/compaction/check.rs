@@ -20,6 +20,8 @@ use tokio::time::{Duration, Instant, timeout};
 use super::cleaner::Cleaner;
 use crate::retry::STEP_TIMEOUT;
 
+const TABLE_REBUILD: &str = "`ottla table rebuild`, because the table has a row for every record";
+
 /// The state carried from one compaction check of a partition to the next.
 #[derive(Default)]
 pub(super) struct CompactionCheckState {
@@ -90,6 +92,8 @@ impl CompactionCheck {
                 .map(str::to_owned);
         }
 
+        // Only an operator can end this wait.
+        let needs_rebuild = waits_for.as_deref() == Some(TABLE_REBUILD);
         let (is_done, cleaned_bytes) = (self.is_done(), log.cleaned_bytes());
         let ratio = dirty_ratio(&dirty, cleaned_bytes);
         let blocked = if is_done {
@@ -111,8 +115,10 @@ impl CompactionCheck {
             (status.cleaned_bytes, status.dirty_bytes, status.cleaned_end) =
                 (cleaned_bytes, dirty.bytes, end.0);
             (status.last_cleaning_ms, status.waits_for) = (cleaned.map(|(_, at)| at.0), waits_for);
-            (status.is_blocked, status.requests) =
-                (blocked.is_some(), status.requests.saturating_sub(answered));
+            (status.is_blocked, status.requests) = (
+                blocked.is_some() || needs_rebuild,
+                status.requests.saturating_sub(answered),
+            );
             self.last.is_settled =
                 is_done && is_cut && behind.is_none() && (status.requests == 0 || !leads);
         });
@@ -323,7 +329,10 @@ impl CompactionCheck {
         let (state, marks) = (self.state(), self.replica.watermarks());
         // A table that starts to read later reads at least up to these watermarks.
         if self.replica.table_prevents_compaction() {
-            return Ok(Some("the topic's table"));
+            return Ok(Some(match self.replica.has_append_table() {
+                true => TABLE_REBUILD,
+                false => "the topic's table",
+            }));
         }
         let horizon = state.horizon(&config, self.expiry_time(), marks.last_stable());
         let expires = horizon > state.cleaning().horizon
