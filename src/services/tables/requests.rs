@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::StreamExt as _;
 use ottla_admin_client::tables::{Expired, TableState, TableStatus};
+use ottla_bucket::StoreError;
 use ottla_net::BoxFuture;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::OttlaTableRequest;
@@ -177,12 +178,21 @@ impl Api {
             .await
     }
 
+    /// A copy of a cluster could only keep a change pending, until it takes over the original's table.
+    async fn check_owner(&self) -> Outcome<()> {
+        match self.0.warehouse.check_owner().await {
+            Err(StoreError::NotOwner(why)) => Err((ErrorCode::POLICY_VIOLATION, why)),
+            checked => Ok(checked.map_err(Error::from)?),
+        }
+    }
+
     async fn rebuild(&self, view: &View, validate_only: bool) -> Outcome<()> {
         let name = &view.name;
         if !view.is_active() && !view.is_recreated {
             let why = format!("topic {name} does not exist, or does not have {ENABLE}=true");
             return Err((ErrorCode::POLICY_VIOLATION, why));
         }
+        self.check_owner().await?;
         if let Some(loaded) = self.0.load(name).await? {
             standing::owned(
                 &loaded.metadata,
@@ -213,6 +223,7 @@ impl Api {
                 .chain([Record::Table(TableChange::Dropping(view.name.clone()))])
                 .collect()
         };
+        self.check_owner().await?;
         // Otherwise it could stay in `dropping`, which nothing undoes.
         self.0.load(&view.name).await?;
         if !validate_only {

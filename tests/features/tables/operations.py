@@ -220,7 +220,10 @@ def restored_cluster(testbed: Testbed) -> None:
 
     second.start()
     topic = Topic([second], "restored")
-    ottla(second.bootstrap, "cluster", "restore", "--take-over", "--backup", point)
+    ottla(second.bootstrap, "cluster", "restore", "--backup", point)
+    for verb in ("rebuild", "drop"):
+        expect_in(failure(second.bootstrap, "table", verb, topic.name, "--apply", "--yes"), "--take-over")
+    ottla(second.bootstrap, "cluster", "restore", "--take-over")
     topic.write(numbered(20))
     topic.wait_for(state="restored", rows=15)
     topic.ottla("table", "rebuild", topic.name, "--apply", "--yes")
