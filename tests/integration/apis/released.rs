@@ -21,7 +21,7 @@ use crate::support::client::produce;
 use crate::support::server::copy;
 use crate::support::share;
 
-const RELEASED: [&str; 13] = [
+const RELEASED: [&str; 14] = [
     "data-5cbd310",
     "data-level-5",
     "data-level-6",
@@ -35,6 +35,7 @@ const RELEASED: [&str; 13] = [
     "data-level-14",
     "data-level-15",
     "data-level-16",
+    "data-level-17",
 ];
 /// The directories that were written with `--queue`.
 const WITH_QUEUES: [&str; 10] = [
@@ -50,7 +51,7 @@ const WITH_QUEUES: [&str; 10] = [
     "data-level-16",
 ];
 /// The directories that were written with `--schemas`, whose brokers were killed.
-const KILLED: [&str; 9] = [
+const KILLED: [&str; 10] = [
     "data-level-8",
     "data-level-9",
     "data-level-10",
@@ -60,9 +61,15 @@ const KILLED: [&str; 9] = [
     "data-level-14",
     "data-level-15",
     "data-level-16",
+    "data-level-17",
 ];
 /// The directories that were written with `--storage`. Their other topics need no store.
-const WITH_STORAGE: [&str; 3] = ["data-level-9", "data-level-10", "data-level-11"];
+const WITH_STORAGE: [&str; 4] = [
+    "data-level-9",
+    "data-level-10",
+    "data-level-11",
+    "data-level-17",
+];
 /// The directories that were written with `--deletions`.
 const WITH_DELETIONS: [&str; 1] = ["data-level-11"];
 /// The directories that were written with `--balancer`.
@@ -73,6 +80,8 @@ pub const WITH_OUTCOMES: [&str; 1] = ["data-level-13"];
 pub const WITH_CLIENTS: [&str; 1] = ["data-level-15"];
 /// The directories that were written with `--links`.
 pub const WITH_LINKS: [&str; 1] = ["data-level-16"];
+/// The directories that were written with `--tenants`, `--tables` and `--amqp`.
+pub const WITH_TENANTS: [&str; 1] = ["data-level-17"];
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const RECORDS: i64 = 3;
 /// The first record of `trimmed` that was not deleted.
@@ -184,6 +193,16 @@ fn check(client: &mut Client, released: &str) {
         wanted.extend(["checkpoint-promoted", "log-promoted"]);
         wanted.extend(["checkpoint-failed-over", "log-failed-over"]);
         wanted.extend(["checkpoint-rolled-back", "log-rolled-back"]);
+    }
+    if WITH_TENANTS.contains(&released) {
+        wanted.push("__transaction_state");
+        wanted.extend(["checkpoint-accepted", "log-accepted"]);
+        wanted.extend(["checkpoint-sales", "log-sales"]);
+        wanted.extend(["checkpoint-stock", "log-stock"]);
+        wanted.extend(["checkpoint-inbox", "log-inbox"]);
+        wanted.extend(["checkpoint-inbox.dead", "log-inbox.dead"]);
+        wanted.extend(["checkpoint-news", "log-news"]);
+        wanted.extend(["checkpoint-news.dead", "log-news.dead"]);
     }
     if WITH_BALANCER.contains(&released) {
         wanted.extend([

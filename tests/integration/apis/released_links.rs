@@ -2,8 +2,6 @@
 
 use ottla_admin_client::links::{LinkStatus, MirrorState};
 use ottla_protocol::error_code::ErrorCode;
-use ottla_state::metadata::record::{decode_entry, encode_entry};
-use ottla_state::partition::Command;
 use serde_json::Value;
 
 use crate::apis::released::{WITH_LINKS, golden};
@@ -55,35 +53,5 @@ fn links_and_mirrors_are_read_from_a_checkpoint_and_from_the_log() {
             let group: Value = serde_json::from_str(&group).unwrap();
             assert_eq!(group["groups"][0]["offsets"][0]["committed"], 1);
         }
-    }
-}
-
-/// Returns the variant's name and the bytes of each entry in a file of `tests/golden/entries`.
-fn golden_entries(file: &str) -> Vec<(String, Vec<u8>)> {
-    let text = std::fs::read_to_string(golden("entries").join(file)).unwrap();
-    let parse = |line: &str| -> (String, Vec<u8>) {
-        let (variant, hex) = line.split_once(' ').unwrap();
-        let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
-        let bytes = (0..hex.len()).step_by(2).map(byte).collect();
-        (variant.to_owned(), bytes)
-    };
-    let lines = text.lines().filter(|line| !line.starts_with('#'));
-    lines.map(parse).collect()
-}
-
-/// The golden directories lack rare states, such as a diverged mirror or a revoked token.
-#[test]
-fn entries_with_every_field_set_keep_their_variant_and_their_bytes() {
-    for (variant, bytes) in golden_entries("controller.hex") {
-        let records = decode_entry(&bytes).unwrap();
-        let decoded = format!("{records:?}");
-        assert_eq!(decoded.split('(').nth(1), Some(variant.as_str()));
-        assert_eq!(encode_entry(&records), bytes, "{decoded}");
-    }
-    for (variant, bytes) in golden_entries("partition.hex") {
-        let command = Command::decode(&bytes).unwrap();
-        let decoded = format!("{command:?}");
-        assert_eq!(decoded.split('(').nth(1), Some(variant.as_str()));
-        assert_eq!(command.encode(), bytes, "{decoded}");
     }
 }

@@ -149,7 +149,6 @@ impl TableRegistry {
         }
     }
 
-    /// Writes nothing if the registry is empty. It must be the last part of a snapshot.
     pub(crate) fn write(&self, out: &mut Writer) {
         out.count(self.brokers.len());
         self.brokers.iter().for_each(|it| out.i32(it.0));
