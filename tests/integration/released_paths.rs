@@ -1,4 +1,4 @@
-//! The public paths of the releases up to 0.2.0. The compiler checks that they resolve, but not
+//! The public paths of the releases up to 0.3.0. The compiler checks that they resolve, but not
 //! their signatures, fields or methods. Never remove a name from this file.
 //!
 //! Five paths of the first 0.1.0 build (`5cbd310`) have been missing since the second (`512a19d`):
@@ -129,8 +129,9 @@ use ottla::config::reloaded::{FILE_BYTES_MAX as _, Reloaded as _, read as _, sec
 use ottla::config::{
     Admin as _, Audit as _, BROKER_NAME as _, Broker as _, COMPATIBILITY_LEVELS as _,
     CertificateFiles as _, ClientCertificates as _, Cluster as _, Compaction as _, Config as _,
-    ConfigEntry as _, CredentialSource as _, Durability as _, Entry as _, Flag as _, Gateway as _,
-    Groups as _, HostPort as _, HttpListen as _, Kafka as _, Limits as _, Listener as _, Log as _,
+    ConfigEntry as _, CredentialSource as _, DelegationTokens as _, Durability as _, Entry as _,
+    Flag as _, Gateway as _, Groups as _, HostPort as _, HttpListen as _, Kafka as _,
+    Kerberos as _, KerberosRules as _, Limits as _, Links as _, Listener as _, Log as _,
     LogFormat as _, Mechanism as _, Oauth as _, Origin as _, PeerTls as _, PrincipalRules as _,
     Problem as _, Problems as _, Protocol as _, Queues as _, REQUEST_BYTES_MAX as _, Registry as _,
     Secret as _, Security as _, Sources as _, Storage as _, StorageLocation as _,

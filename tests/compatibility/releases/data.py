@@ -8,6 +8,7 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+import restore_points
 from harness import releases
 from harness.archives import Prefix, wait_owned
 from harness.table import eventually, expect
@@ -16,11 +17,17 @@ from steps import read_steps
 
 STAGES = ("checkpoint", "log")
 WITH_STORE = releases.COMMITS[releases.COMMITS.index("1dd9cb9") :]
+WITH_LINKS = releases.COMMITS[releases.COMMITS.index("6928ea6") :]
+"""These also have restore points and delegation tokens."""
 
 
 def commands(release: str, kind: str, *stages: str) -> list[str]:
-    lines = [line for _, first, line in read_steps("data.txt", release) if first == kind]
-    return [line.replace("$stage", stage) for stage in stages for line in lines]
+    return [
+        line.replace("$stage", stage)
+        for stage in stages
+        for _, first, line in read_steps("data.txt", release)
+        if first in (kind, f"{kind}-{stage}")
+    ]
 
 
 def write(sandbox: Sandbox, release: str, stage: str) -> None:
@@ -40,9 +47,13 @@ def expect_outputs(sandbox: Sandbox, outputs: dict[str, str], when: str) -> None
 
 
 def check(release: str, new: Path) -> None:
-    with Sandbox(releases.binary(release), has_store=release in WITH_STORE) as sandbox:
-        broker = sandbox.broker
+    sandbox = Sandbox(releases.binary(release), has_store=release in WITH_STORE, has_source=release in WITH_LINKS)
+    broker = sandbox.broker
+    if release in WITH_LINKS:
+        broker.configure(storage_keep_deleted="1d")
+    with sandbox:
         write(sandbox, release, "checkpoint")
+        restore_point = restore_points.write(sandbox) if release in WITH_LINKS else None
         broker.stop()
         broker.start()
         write(sandbox, release, "log")
@@ -60,10 +71,16 @@ def check(release: str, new: Path) -> None:
         broker.binary = new
         broker.start()
         expect_outputs(sandbox, outputs, "after the upgrade")
+        if restore_point:
+            restore_points.check(sandbox, restore_point, "upgraded")
         sandbox.output("cluster upgrade --apply", new)
         broker.stop()
         broker.start()
         expect_outputs(sandbox, outputs, "at the newest cluster version")
+        for command in commands(release, "resume", *STAGES):
+            sandbox.output(command)
+        if restore_point:
+            restore_points.check(sandbox, restore_point, "newest")
 
         if release in WITH_STORE:
             broker.kill()

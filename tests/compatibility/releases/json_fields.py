@@ -9,6 +9,8 @@ SAMPLED = "$.clients"
 """Whether `top` lists a client depends on when the broker last sampled the traffic."""
 COMPACTION = ".compaction."
 """Which of these fields are null depends on when the cleaner last ran."""
+LINK_TASKS = ".syncs"
+"""A link lists only the tasks that have already run, so their names are left out."""
 
 
 def fields(value: object, path: str = "") -> Iterator[str]:
@@ -20,7 +22,7 @@ def fields(value: object, path: str = "") -> Iterator[str]:
         yield f"{path} = {value}"
     if isinstance(value, dict):
         for name, inner in value.items():
-            yield from fields(inner, f"{path}.{name}")
+            yield from fields(inner, f"{path}.*" if path.endswith(LINK_TASKS) else f"{path}.{name}")
     elif isinstance(value, list) and path != SAMPLED:
         for inner in value:
             yield from fields(inner, f"{path}[]")

@@ -1,4 +1,4 @@
-"""The names, types and label names of the metrics that a broker exports."""
+"""The names, types and label names of the metrics that brokers export."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ from harness.brokers import Ottla
 from steps import Facts
 
 
-def observe(broker: Ottla) -> Facts:
-    with urllib.request.urlopen(f"http://{broker.admin}/metrics", timeout=60) as response:
-        text = response.read().decode()
+def observe(*brokers: Ottla) -> Facts:
+    text = ""
+    for broker in brokers:
+        with urllib.request.urlopen(f"http://{broker.admin}/metrics", timeout=60) as response:
+            text += response.read().decode()
     series = set()
     for name, labels in re.findall(r"^(\w+)(.*)", text, re.MULTILINE):
         series |= {name, *(f"{name}{{{label}}}" for label in re.findall(r'(\w+)="', labels))}

@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 import subprocess
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Self
 
 from harness.archives import FAST
-from harness.brokers import Ottla
+from harness.brokers import Ottla, free_port
 from harness.stores import Directory
 
 FIELDS = [{"name": "id", "type": "long"}, {"name": "item", "type": ["null", "string"]}]
@@ -25,30 +26,58 @@ FILES = {
 
 
 class Sandbox:
-    """The broker runs inside a `with`."""
+    """The brokers run inside a `with`."""
 
-    def __init__(self, binary: Path, has_store: bool = False) -> None:
+    def __init__(self, binary: Path, has_store: bool = False, has_source: bool = False, size: int = 1) -> None:
         self.directory = tempfile.TemporaryDirectory(prefix="ottla-releases-")
         self.binary, self.home = binary, Path(self.directory.name)
         for name, text in FILES.items():
             (self.home / name).write_text(text)
         self.store = Directory(self.home / "store")
-        self.broker = Ottla(self.home / "data", security_super_users="User:ANONYMOUS")
-        self.broker.binary = binary
+        self.brokers: list[Ottla] = []
+        self.broker = self.add_broker()
+        if size > 1:
+            seeds = [f"127.0.0.1:{free_port()}" for _ in range(size)]
+            for number, address in enumerate(seeds, 1):
+                member = self.add_broker() if number > 1 else self.broker
+                member.configure(broker_id=str(number), cluster_listen=address, cluster_seeds=",".join(seeds))
+        self.source = self.add_broker() if has_source else None
+        """A second cluster, for links."""
+        if self.source:
+            for broker in self.brokers:
+                broker.configure(links_profiles_dir=str(self.home))
         if has_store:
             self.broker.configure(**FAST, **self.store.settings("prefix"))
 
+    def add_broker(self) -> Ottla:
+        broker = Ottla(self.home / f"data-{len(self.brokers)}", security_super_users="User:ANONYMOUS")
+        broker.binary = self.binary
+        self.brokers.append(broker)
+        return broker
+
     def __enter__(self) -> Self:
-        self.broker.start()
+        try:
+            with ThreadPoolExecutor() as pool:
+                list(pool.map(Ottla.start, self.brokers))
+        except BaseException:
+            self.__exit__()
+            raise
+        if self.source:
+            for name, broker in (("east", self.source), ("west", self.broker)):
+                profile = f"bootstrap.servers={broker.bootstrap}\nschema.registry.url=http://{broker.registry}\n"
+                (self.home / f"{name}.properties").write_text(profile)
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.broker.remove()
+        for broker in self.brokers:
+            broker.remove()
         self.directory.cleanup()
 
     def run(self, command: str, binary: Path | None = None) -> subprocess.CompletedProcess[str]:
         """`< FILE` at the end of the command names its input."""
         line, _, file = command.partition(" < ")
+        if self.source:
+            line = line.replace("$source", self.source.bootstrap)
         return subprocess.run(
             [binary or self.binary, *line.split()],
             input=FILES[file] if file else "",
