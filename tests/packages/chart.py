@@ -10,6 +10,7 @@ from pathlib import Path
 from files import VALIDATORS
 from image import Podman
 from made import PATIENCE_SECONDS, Kcat, Made, attempt_command, expect_in, run
+from optional_features import expect_amqp_opens, open_amqp
 from pods import Manifest, Pods, container_environment, of_kind
 
 from harness import programs
@@ -176,7 +177,7 @@ def a_closed_cluster_is_founded(made: Made, home: Path, after: ExitStack) -> Non
     tls = {file.name: file.read_text() for file in (certs / "broker-0").iterdir()}
     secrets = {"ottla-tls": tls, "ottla-admin": {"password": password}, "t": {"token": "a-token-for-the-metrics"}}
     pods = Pods(Podman(made, home, after), home, after, secrets)
-    pods.apply(rendered(made, *CLOSED))
+    pods.apply(rendered(made, *CLOSED, "amqp.enabled=true"))
     login = ["--tls-ca=/run/ottla/tls/ca.crt", "--user=admin", "--password-file=/run/ottla/password/password"]
     await_brokers(pods, 3, f"--brokers={HOST}:9092", *login)
     expect("the image's health check over HTTPS", pods.podman.is_healthy(pods.name(1)), True)
@@ -186,6 +187,11 @@ def a_closed_cluster_is_founded(made: Made, home: Path, after: ExitStack) -> Non
     kcat = Kcat(pods.inside, f"{HOST}:9092", [f"-X{option}" for option in options])
     kcat.write("closed")
     kcat.expect("closed")
+    trust = f"--ca={certs / 'ca.crt'}"
+    for host in (HOST, "ottla-2.ottla-brokers.streams.svc.cluster.local"):
+        expect_amqp_opens(pods.inside, f"{host}:5671", trust, f"--user=admin:{password.strip()}")
+    outcome = open_amqp(pods.inside, f"{HOST}:5671", trust, "--user=admin:wrong")
+    expect("AMQP with a wrong password", outcome, "authentication failed")
     metrics = [f"https://{HOST}:9644/metrics", "--cacert", certs / "ca.crt"]
     expect("metrics without the token", pods.status(*metrics), "401")
     expect("metrics with it", pods.status(*metrics, "--oauth2-bearer", secrets["t"]["token"]), "200")

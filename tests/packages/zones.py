@@ -24,13 +24,18 @@ EXTERNAL = f"external.enabled=true,external.domain={DOMAIN}"
 FEATURES = (*CLOSED, EXTERNAL, "rackFromZone=true,registry.enabled=true,gateway.enabled=true")
 JOBS = "drainOnScaleDown=true,apply.definitions.topics[0].name=orders,apply.prune={acls},apply.allowLoss={orders}"
 NODE_PORTS = (*CLOSED, EXTERNAL, "external.firstNodePort=30090")
+AMQP = "amqp.enabled=true"
+"""Not in FEATURES, whose brokers may be of the quick build."""
 EVERYTHING = (
     *FEATURES,
+    AMQP,
     "zoneSpread=DoNotSchedule,podLabels.team=a,serviceAccount.create=true,serviceAccount.annotations.role=r",
     "external.port=443,external.annotations.dns=name={host},external.service.loadBalancerSourceRanges={10.0.0.0/8}",
     "extraVolumes[0].name=keys,extraVolumes[0].secret.secretName=keys",
     "extraVolumeMounts[0].name=keys,extraVolumeMounts[0].mountPath=/run/keys",
     JOBS,
+    "apply.definitions.tenants.acme.admins.ann.password=env:ANN_PASSWORD",
+    "apply.definitions.views[0].name=all,apply.definitions.views[0].from=orders",
     "networkPolicy.enabled=true,networkPolicy.clients[0].podSelector.matchLabels.role=client",
     "networkPolicy.monitoring[0].podSelector.matchLabels.role=monitor",
     "extraObjects[0].apiVersion=v1,extraObjects[0].kind=ConfigMap,extraObjects[0].metadata.name=plain",
@@ -41,6 +46,9 @@ MUTUAL_TLS = "config.kafka.client_certificates=required"
 REFUSED = {
     (*OPEN, EXTERNAL): "external.enabled needs a secured cluster",
     (*OPEN, "gateway.enabled=true"): "gateway.enabled needs a secured cluster",
+    (*OPEN, AMQP): "amqp.enabled needs a secured cluster",
+    (*CLOSED, AMQP, MUTUAL_TLS): "amqp.enabled cannot be combined",
+    (*CLOSED, AMQP, "config.amqp.tls=false"): "config.amqp.tls is set by the chart",
     (*CLOSED, "external.enabled=true"): "needs external.domain",
     (*FEATURES, "external.domain=example.test:9094"): "domain",
     (*FEATURES, MUTUAL_TLS): "gateway.enabled cannot be combined",
@@ -57,7 +65,7 @@ REFUSED = {
 }
 """Values, and a part of the error."""
 UNSET = (
-    "rackFromZone=null,zoneSpread=null,registry=null,gateway=null,external=null",
+    "rackFromZone=null,zoneSpread=null,registry=null,gateway=null,amqp=null,external=null",
     "serviceAccount=null,podLabels=null,extraVolumes=null,extraVolumeMounts=null",
     "drainOnScaleDown=null,skipChecks=null,apply=null,networkPolicy=null,extraObjects=null",
     "security.passwordVersion=null,security.certificateVersion=null",
@@ -155,8 +163,8 @@ def check_network_policy(made: Made, plain: list[Manifest], full: list[Manifest]
     expect("the protected pods", policy["spec"]["podSelector"], stateful_set(full)["selector"])
     own = [it["spec"]["template"]["metadata"]["labels"] for it in of_kind(full, "StatefulSet") + of_kind(full, "Job")]
     for labels, wanted in (
-        *((it, [8081, 8082, 9092, 9094, 9192, 9644]) for it in own),
-        ({"role": "client"}, [8081, 8082, 9092, 9094, 9644]),
+        *((it, [5671, 8081, 8082, 9092, 9094, 9192, 9644]) for it in own),
+        ({"role": "client"}, [5671, 8081, 8082, 9092, 9094, 9644]),
         ({"role": "monitor"}, [9094, 9644]),
         (own[0] | {"app.kubernetes.io/instance": "other"}, [9094]),
     ):
@@ -192,7 +200,7 @@ def options_render_without_changing_immutable_fields(made: Made, home: Path, _af
     extra = [it for it in pod["volumes"] if it["name"] == "keys"]
     expect("the extra volume", extra, [{"name": "keys", "secret": {"secretName": "keys"}}])
     expect("its mount", pod["containers"][0]["volumeMounts"][-1], {"name": "keys", "mountPath": "/run/keys"})
-    for manifests, wanted in ((plain, [9092, 9644]), (full, [8081, 8082, 9092, 9644])):
+    for manifests, wanted in ((plain, [9092, 9644]), (full, [5671, 8081, 8082, 9092, 9644])):
         (service,) = (it for it in of_kind(manifests, "Service") if it["metadata"]["name"] == "ottla")
         expect("the client Service's ports", sorted(it["port"] for it in service["spec"]["ports"]), wanted)
 

@@ -41,6 +41,9 @@ registry:
 # Serves the HTTP gateway on port 8082 of the client Service, with HTTPS. Requires a secured cluster.
 gateway:
   enabled: false
+# Serves AMQP 1.0 and JMS clients on port 5671 of the client Service, with TLS. Requires a secured cluster.
+amqp:
+  enabled: false
 
 # A SASL_SSL listener for clients outside Kubernetes, with a Service for each broker. Requires a secured cluster.
 external:
@@ -61,7 +64,7 @@ external:
 
 # Runs `ottla apply` after each installation and upgrade.
 apply:
-  # The contents of its file: topics, users, acls and quotas.
+  # The contents of its file: topics, users, acls, quotas, tenants and views.
   definitions: {}
   # Variables for passwords ("env:NAME"), in the format of a container's env.
   env: []

@@ -17,6 +17,13 @@
     {{- fail "gateway.enabled cannot be combined with config.kafka.client_certificates=required: the gateway connects with only its caller's password or token" -}}
   {{- end -}}
 {{- end -}}
+{{- if (.Values.amqp).enabled -}}
+  {{- if .Values.security.open -}}
+    {{- fail "amqp.enabled needs a secured cluster: the AMQP port serves other hosts only with credentials" -}}
+  {{- else if eq (dig "kafka" "client_certificates" "none" .Values.config) "required" -}}
+    {{- fail "amqp.enabled cannot be combined with config.kafka.client_certificates=required: the AMQP port connects with only its client's password" -}}
+  {{- end -}}
+{{- end -}}
 {{- if (.Values.external).enabled -}}
   {{- if .Values.security.open -}}
     {{- fail "external.enabled needs a secured cluster: security.open would give full access to clients outside Kubernetes" -}}
@@ -49,7 +56,7 @@
   {{- end -}}
 {{- end -}}
 {{- range .Values.extraVolumes -}}
-  {{- if has .name (list "data" "config" "tls" "password" "token" "external-tls" "rack" "definitions") -}}
+  {{- if has .name (list "data" "config" "tls" "password" "token" "external-tls" "rack" "ottla-definitions") -}}
     {{- fail (printf "the volume name %s is reserved: rename it in extraVolumes" .name) -}}
   {{- end -}}
 {{- end -}}
@@ -57,7 +64,7 @@
   {{- fail "serviceAccount.annotations needs serviceAccount.create=true: the chart does not change an existing account" -}}
 {{- end -}}
 {{- range $annotation, $_ := .Values.podAnnotations -}}
-  {{- if hasPrefix "ottla/" $annotation -}}
+  {{- if has $annotation (list "ottla/config" "ottla/current-profile" "ottla/profile") -}}
     {{- fail (printf "the annotation %s is reserved: remove it from podAnnotations" $annotation) -}}
   {{- end -}}
 {{- end -}}

@@ -71,6 +71,14 @@ gateway: 8082
 {{- end }}
 {{- end -}}
 
+{{/* The same, with the AMQP port. */}}
+{{- define "ottla.optionalPorts" -}}
+{{- include "ottla.httpPorts" . }}
+{{- if (.Values.amqp).enabled }}
+amqp: 5671
+{{- end }}
+{{- end -}}
+
 {{- define "ottla.externalPort" -}}
 {{- .Values.external.port | default 9094 | int -}}
 {{- end -}}
@@ -119,7 +127,7 @@ gateway: 8082
 {{- if .Values.admin.tokenSecret -}}
   {{- $_ := set $file.admin "token" "file:/run/ottla/token/token" -}}
 {{- end -}}
-{{- range $section, $port := include "ottla.httpPorts" . | fromYaml -}}
+{{- range $section, $port := include "ottla.optionalPorts" . | fromYaml -}}
   {{- $_ := set $file $section (dict "listen" (printf "%s:%v" $any $port) "tls" (not $.Values.security.open)) -}}
 {{- end -}}
 {{- range $section, $keys := .Values.config -}}

@@ -45,12 +45,12 @@ spec:
             {{- with $job.env }}{{ toYaml . | nindent 12 }}{{ end }}
           volumeMounts: {{- include "ottla.mounts" . | nindent 12 }}
             {{- if $job.file }}
-            - {name: definitions, mountPath: /run/ottla/definitions, readOnly: true}
+            - {name: ottla-definitions, mountPath: /run/ottla/definitions, readOnly: true}
             {{- end }}
       {{- /* On a tool's first sync, the Secrets may not exist yet. A rollback must not return to one that is gone. */}}
       volumes: {{- include "ottla.volumes" (list . (ne $job.name "rollback")) | nindent 8 }}
         {{- if $job.file }}
-        - {name: definitions, configMap: {name: {{ $job.file }}}}
+        - {name: ottla-definitions, configMap: {name: {{ $job.file }}}}
         {{- end }}
 {{- end }}
 {{- end -}}

@@ -20,7 +20,7 @@ spec:
       ports:
         - port: 9092
         - port: 9644
-        {{- range include "ottla.httpPorts" . | fromYaml }}
+        {{- range include "ottla.optionalPorts" . | fromYaml }}
         - port: {{ . }}
         {{- end }}
     {{- with .Values.networkPolicy.monitoring }}

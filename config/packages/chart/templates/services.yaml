@@ -12,7 +12,7 @@ spec:
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
     - {name: admin, port: 9644, targetPort: admin}
-    {{- range $name, $port := include "ottla.httpPorts" . | fromYaml }}
+    {{- range $name, $port := include "ottla.optionalPorts" . | fromYaml }}
     - {name: {{ $name }}, port: {{ $port }}, targetPort: {{ $name }}}
     {{- end }}
 ---

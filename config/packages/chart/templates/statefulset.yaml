@@ -82,7 +82,7 @@ spec:
             - {name: kafka, containerPort: 9092}
             - {name: cluster, containerPort: 9192}
             - {name: admin, containerPort: 9644}
-            {{- range $name, $port := include "ottla.httpPorts" . | fromYaml }}
+            {{- range $name, $port := include "ottla.optionalPorts" . | fromYaml }}
             - {name: {{ $name }}, containerPort: {{ $port }}}
             {{- end }}
             {{- if (.Values.external).enabled }}
