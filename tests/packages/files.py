@@ -10,9 +10,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from made import Made, expect_in, run
+from optional_features import expect_amqp_opens, expect_table_is_written
 
 from harness import programs
-from harness.brokers import ROOT
+from harness.brokers import ROOT, Ottla, free_port
 from harness.table import expect
 
 VALIDATORS = ("cyclonedx-python-lib[json-validation]==11.12.0", "kubernetes-validate==1.37.0")
@@ -61,6 +62,7 @@ def the_bill_of_materials_names_what_is_linked(made: Made, home: Path, _after: E
     expect("crates in the binary that are not listed", seen - listed, set())
     names = {entry["name"] for entry in bom["components"]}
     expect("crates of tests, macros and build scripts", names & {"rdkafka", "proptest", "shuttle", "syn", "cc"}, set())
+    expect("the library that writes tables is listed", "parquet" in names, True)
     expect("workspace crates among the components", [name for name in names if name.startswith("ottla")], [])
 
     root = bom["metadata"]["component"]["bom-ref"]
@@ -115,11 +117,27 @@ def lintian_finds_nothing(made: Made, _home: Path, _after: ExitStack) -> None:
     run(programs.apt("lintian", "lintian"), "--allow-root", "--fail-on", "error,warning", made.one("*.deb"))
 
 
-def cargo_installs_from_git_and_source(made: Made, home: Path, _after: ExitStack) -> None:
-    """The README's quick build, of the last commit and of the source tarball. Both share compiled dependencies."""
+def cargo_installs_from_git_and_source(made: Made, home: Path, after: ExitStack) -> None:
+    """The manual's features in a quick build, of the last commit and of the source tarball. Both share dependencies."""
+    manual = (ROOT / "docs/get-started/install.md").read_text()
+    (features,) = set(re.findall(r"cargo install .* --features (\S+)", manual))
     quick = ["--locked", "--profile", "quick", "--no-default-features", "--target-dir", home / "target"]
     unpacked = unpack(made.one("*-source.tar.gz"), home)
     sources = {"git": ("--git", ROOT.as_uri(), "ottla"), "source": ("--path", unpacked)}
     for name, source in sources.items():
-        run("cargo", "install", *source, *quick, "--root", home / name, seconds=3600)
-        expect_in(": ok", run(home / name / "bin/ottla", "config", "check", ROOT / "config/ottla.toml"))
+        run("cargo", "install", *source, *quick, "--features", features, "--root", home / name, seconds=3600)
+        check_installed_binary(home / name / "bin/ottla", home / f"{name}-data", after)
+
+
+def check_installed_binary(binary: Path, data: Path, after: ExitStack) -> None:
+    expect_in(": ok", run(binary, "config", "check", ROOT / "config/ottla.toml"))
+
+    amqp = f"127.0.0.1:{free_port()}"
+    broker = Ottla(data, amqp_listen=amqp)
+    after.callback(broker.remove)
+    broker.binary = binary
+    broker.start()
+
+    expect_table_is_written("env", f"OTTLA_BROKERS={broker.bootstrap}", binary)
+    expect_amqp_opens([], amqp)
+    broker.stop()

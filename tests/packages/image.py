@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from made import PATIENCE_SECONDS, Kcat, Made, Word, attempt_command, expect_in, run
+from optional_features import expect_amqp_opens, expect_table_is_written
 
 from harness import programs
 from harness.brokers import ROOT
@@ -86,7 +87,10 @@ def a_container_serves_and_tells_its_health(made: Made, home: Path, after: ExitS
     podman.stop("first")
 
     # Without the image's file, the broker has its defaults and still finds the volume.
-    podman.start("second", namespace, volume, "--read-only", "--cap-drop=ALL", podman.image, "serve")
+    amqp = "--env=OTTLA_AMQP_LISTEN=127.0.0.1:5672"
+    podman.start("second", namespace, volume, amqp, "--read-only", "--cap-drop=ALL", podman.image, "serve")
     podman.await_healthy("second")
     kcat.expect("in a volume")
+    expect_table_is_written(*podman.command, "exec", "--interactive", "second", "ottla")
+    expect_amqp_opens(kcat.inside, "127.0.0.1:5672")
     podman.stop("second")

@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from made import PATIENCE_SECONDS, Kcat, Made, attempt_command, expect_in, run
+from optional_features import expect_amqp_opens, expect_table_is_written
 
 from harness import programs
 from harness.brokers import ROOT
@@ -93,10 +94,14 @@ class System:
         self.process.send_signal(signal.SIGTERM)
         self.process.wait(PATIENCE_SECONDS)
 
-    def attempt(self, script: str) -> subprocess.CompletedProcess[str]:
+    def enter(self) -> list[str]:
+        """The command prefix that runs a program in this system. Variables may follow it."""
         enter = ["nsenter", "--target", self.pid, "--mount", "--uts", "--ipc", "--net", "--pid", "--root", "--wd"]
         path = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-        return attempt_command(*enter, "/usr/bin/env", "-i", path, "sh", "-ec", script)
+        return [*enter, "/usr/bin/env", "-i", path]
+
+    def attempt(self, script: str) -> subprocess.CompletedProcess[str]:
+        return attempt_command(*self.enter(), "sh", "-ec", script)
 
     def shell(self, script: str) -> str:
         done = self.attempt(script)
@@ -247,12 +252,18 @@ def a_masked_service_founds_no_cluster(made: Made, home: Path, after: ExitStack)
         tls.dir = "/etc/ottla/certs"
         security.admin_password = "file:/etc/ottla/admin.password"
         audit.file = "/var/log/ottla/audit.log"
+        amqp = { listen = "127.0.0.1:5671", tls = true }
     """
     (system.root / CONFIG.lstrip("/")).write_text(closed)
     (system.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
     system.shell("systemctl unmask ottla; systemctl enable --now ottla")
     system.await_ready()
-    system.shell("OTTLA_PROFILE=/root/certs/admin.properties ottla topic create orders; systemctl stop ottla")
+    ottla = [*system.enter(), "OTTLA_PROFILE=/root/certs/admin.properties", "ottla"]
+    run(*ottla, "topic", "create", "orders")
+    expect_table_is_written(*ottla)
+    login = f"--user=admin:{system.shell('cat /etc/ottla/admin.password')}"
+    expect_amqp_opens(system.kcat.inside, "127.0.0.1:5671", login, f"--ca={system.root / 'root/certs/ca.crt'}")
+    system.shell("systemctl stop ottla")
     expect("the stop", system.unit("Result"), "success")
     expect_in("orders", system.shell("cat /var/log/ottla/audit.log"))
 
@@ -269,6 +280,14 @@ def the_tarball_runs_as_a_service(made: Made, home: Path, after: ExitStack) -> N
     system.await_ready()
     system.kcat.write("from the tarball")
     system.kcat.expect("from the tarball")
+
+    with (system.root / CONFIG.lstrip("/")).open("a") as config:
+        config.write(from_the_manual("toml", "[amqp]"))
+    system.shell("systemctl restart ottla")
+    system.await_ready()
+    expect_table_is_written(*system.enter(), "ottla")
+    expect_amqp_opens(system.kcat.inside, "127.0.0.1:5672")
+    system.shell("cd /usr/local/share/man/man1; ls ottla-table.1.gz ottla-tenant.1.gz ottla-view.1.gz")
 
     system.shell("systemctl stop ottla; mv /var/lib/ottla /srv/")
     system.shell(f"sed -i s,/var/lib/,/srv/, {CONFIG}; systemctl start ottla")
