@@ -45,3 +45,13 @@ class Login:
             "sasl.username": self.user,
             "sasl.password": self.password,
         }
+
+    def java(self) -> dict[str, object]:
+        module = "org.apache.kafka.common.security.scram.ScramLoginModule"
+        return {
+            "security.protocol": "SASL_SSL",
+            "ssl.truststore.type": "PEM",
+            "ssl.truststore.location": str(self.authority),
+            "sasl.mechanism": "SCRAM-SHA-256",
+            "sasl.jaas.config": f'{module} required username="{self.user}" password="{self.password}";',
+        }

@@ -20,6 +20,8 @@ The Java and confluent-kafka programs also return the offsets of `send`, and hav
                                      which it returns.
     poll                             PARTITION:OFFSET:VALUE of the records that are available, which count as taken.
     offsets                          Adds the offsets of what was taken to the transaction.
+
+Those two add the lines `NAME=VALUE` of the variable CLIENT_SETTINGS to each client's configuration.
 """
 
 from __future__ import annotations

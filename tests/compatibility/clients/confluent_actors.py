@@ -34,6 +34,7 @@ class Actor:
             "logger": SILENT,
             # After librdkafka 2.16.1 has bootstrapped again, its next TxnOffsetCommit is never sent.
             "metadata.recovery.strategy": "none",
+            **dict(line.split("=", 1) for line in os.environ.get("CLIENT_SETTINGS", "").splitlines()),
         }
         self.consuming = {**self.common, "enable.auto.commit": False, "auto.offset.reset": "earliest"}
         self.producer: Producer | None = None

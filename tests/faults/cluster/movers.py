@@ -26,7 +26,6 @@ PAUSE = 0.1
 """The longest pause between two transfers. Half of them have none, and meet the markers of the last one."""
 FILLER = "x" * 2000
 """Makes segments roll in a long run, so that readers need the aborted index of older ones."""
-INIT_SECONDS = 60.0
 
 
 def clients() -> dict[str, list[str]]:
@@ -41,6 +40,7 @@ class Mover:
     """Drives one producer after the other, and notes what they are told."""
 
     between_mishaps = 25
+    init_seconds = 60.0
 
     def __init__(self, name: str, program: list[str], bootstrap: str, draw: random.Random) -> None:
         self.name, self.program, self.bootstrap, self.draw = name, program, bootstrap, draw
@@ -88,7 +88,7 @@ class Mover:
 
     def start_producer(self) -> None:
         """Start a process that takes the transactional id over."""
-        deadline = time.monotonic() + INIT_SECONDS
+        deadline = time.monotonic() + self.init_seconds
         while time.monotonic() < deadline:
             self.actor = Actor(Actors(self.program, self.address()))
             if self.accepts("init", self.transactional_id, int(TIMEOUT * 1000)):

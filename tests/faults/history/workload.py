@@ -13,6 +13,7 @@ from faults.cluster.bank import CLOSED, in_background
 from faults.cluster.records import REPLICAS, clock
 from harness.audit import Outcome
 from harness.check import Reader
+from harness.login import Login
 from harness.routes import Routes
 from harness.table import eventually, expect, render
 
@@ -31,8 +32,8 @@ EXAMPLES = 5
 class FullRead(Reader):
     """Reads each partition up to its closing record."""
 
-    def __init__(self, bootstrap: str, isolation: str) -> None:
-        super().__init__(bootstrap, TOPIC, PARTITIONS, isolation)
+    def __init__(self, bootstrap: str, isolation: str, login: Login | None) -> None:
+        super().__init__(bootstrap, TOPIC, PARTITIONS, isolation, login)
         self.records: list[Record] = []
         self.open_partitions = set(range(PARTITIONS))
 
@@ -53,6 +54,20 @@ class FullRead(Reader):
         eventually("lso-stuck: partitions that are not read to their end", unfinished, set(), WAIT_SECONDS)
         self.close()
         return self.records
+
+
+def read_history(workers: list[Worker], bootstrap: str, login: Login | None = None) -> History:
+    """Closes the topic, once the workers have stopped, and reads it."""
+    config = {"bootstrap.servers": bootstrap, "enable.idempotence": True, "log_level": 0}
+    producer = Producer(config | (login.librdkafka() if login else {}))
+    for partition in range(PARTITIONS):
+        producer.produce(TOPIC, CLOSED, partition=partition)
+    expect("unacknowledged closing records", producer.flush(WAIT_SECONDS), 0)
+
+    # A read_committed consumer reaches the closing records only after every transaction has ended.
+    visible = FullRead(bootstrap, "read_committed", login).read_all()
+    stored = FullRead(bootstrap, "read_uncommitted", login).read_all()
+    return History([it for worker in workers for it in worker.transfers], stored, visible)
 
 
 class Workload:
@@ -105,7 +120,10 @@ class Workload:
         self.stopping.set()
         for running in self.running:
             running.result(WAIT_SECONDS)
-        return self.read_history()
+        history = read_history(self.workers, self.cluster.bootstrap)
+        self.save("visible", history.visible)
+        self.save("stored", history.stored)
+        return history
 
     def wait_for(self, what: str, condition: Callable[[], bool]) -> None:
         def holds() -> bool:
@@ -115,20 +133,6 @@ class Workload:
             return condition()
 
         eventually(f"availability-gap: {what}", holds, True, WAIT_SECONDS)
-
-    def read_history(self) -> History:
-        bootstrap = self.cluster.bootstrap
-        producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "log_level": 0})
-        for partition in range(PARTITIONS):
-            producer.produce(TOPIC, CLOSED, partition=partition)
-        expect("unacknowledged closing records", producer.flush(WAIT_SECONDS), 0)
-
-        # A read_committed consumer reaches the closing records only after every transaction has ended.
-        visible = FullRead(bootstrap, "read_committed").read_all()
-        stored = FullRead(bootstrap, "read_uncommitted").read_all()
-        self.save("visible", visible)
-        self.save("stored", stored)
-        return History([it for worker in self.workers for it in worker.transfers], stored, visible)
 
     def report(self, history: History) -> bool:
         found, rows = check(history), []

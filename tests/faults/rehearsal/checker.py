@@ -1,4 +1,4 @@
-"""Accounts for every record, offset and job of a history. Each check yields violations as a rule and an example."""
+"""Accounts for every record, offset, job, row and message of a history. Each check yields violations as a rule and an example."""
 
 from __future__ import annotations
 
@@ -7,17 +7,22 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from statistics import median
 
+from faults.history import checker as transactions
+from harness.audit import Outcome
+
 from . import status_checks
 from .history import (
     DEAD_LETTERS,
     HEALTHY,
     JOBS,
+    MESSAGE_GROUPS,
     ORDERS,
     TOTALS,
     History,
     Record,
     Usage,
     add_order,
+    region,
     sequence,
 )
 
@@ -37,6 +42,11 @@ def each(rule: str, examples: Iterable[object]) -> Violations:
 def latest(records: list[Record]) -> set[Record]:
     """What compaction must keep."""
     return set({it.key: it for it in records}.values())
+
+
+def differences(actual: list[Record], expected: list[Record]) -> Counter[Record]:
+    """The records that are missing, unexpected or repeated."""
+    return (Counter(actual) - Counter(expected)) + (Counter(expected) - Counter(actual))
 
 
 def check_records(history: History) -> Violations:
@@ -136,6 +146,49 @@ def check_copies(history: History) -> Violations:
                 yield f"{name}-differs", f"{part}: {getattr(copy, part)}, not {getattr(primary, part)}"
 
 
+def check_view(history: History) -> Violations:
+    def matching(name: str) -> list[Record]:
+        return [it for it in history.contents[name].records[ORDERS] if region(it.key) == "eu"]
+
+    for name, derived in history.derived.items():
+        yield from each("wrong-view", ((name, it) for it in differences(derived.viewed, matching(name))))
+    # The consumer need not have reached the end.
+    ends = {it.partition: it.offset for it in history.viewed}
+    passed = [it for it in matching("final") if it.offset <= ends.get(it.partition, -1)]
+    yield from each("wrong-view", (("consumer", it) for it in differences(history.viewed, passed)))
+
+
+def check_table(history: History) -> Violations:
+    for name, derived in history.derived.items():
+        orders = history.contents[name].records[ORDERS]
+        yield from each("wrong-row", ((name, it) for it in differences(derived.rows, orders)))
+
+
+def check_messages(history: History) -> Violations:
+    accepted, stored = set(range(history.messages_accepted)), history.derived["final"].messages
+    yield from each("lost-message", accepted - set(stored))
+    yield from each("undelivered-message", set(stored) - set(history.messages_received))
+    # Only the last message can be stored without having been accepted.
+    yield from each("unexpected-message", {*stored, *history.messages_received} - accepted - {len(accepted)})
+    if history.derived["restored"].messages != history.derived["primary"].messages:
+        yield "restored-differs", "the AMQP messages"
+
+    last: dict[int, int] = {}
+    for number in dict.fromkeys(history.messages_received):
+        if number < last.get(number % MESSAGE_GROUPS, -1):
+            yield "message-out-of-order", number
+        last[number % MESSAGE_GROUPS] = number
+
+
+def check_transactions(history: History) -> Violations:
+    recorded = history.transactions
+    for rule, examples in transactions.check(recorded).items():
+        yield from each(rule, examples)
+    committed = {it.client for it in recorded.transactions if it.outcome is Outcome.COMMITTED and any(it.polled())}
+    if committed != {it.client for it in recorded.transactions}:
+        yield "not-exercised", "a transactional worker has committed no poll"
+
+
 def thirds(samples: list[Usage], resource: str) -> list[float]:
     values, count = [getattr(it, resource) for it in samples], len(samples)
     return [median(values[count * third // 3 : count * (third + 1) // 3]) for third in range(3)]
@@ -161,6 +214,10 @@ def check(history: History) -> dict[str, list[object]]:
         check_pipeline,
         check_jobs,
         check_copies,
+        check_view,
+        check_table,
+        check_messages,
+        check_transactions,
         check_usage,
         status_checks.check,
     ):

@@ -44,6 +44,7 @@ from .history import (
     OffsetRead,
     Record,
     add_order,
+    region,
 )
 from .sites import PATIENCE_SECONDS, Site, wait_for
 
@@ -61,16 +62,18 @@ ACTIVITIES = [
     *(f"work {JOBS}-{partition}" for partition in range(PARTITIONS[JOBS])),
 ]
 READER = {"group.id": "shop.reader", "enable.auto.commit": False, "auto.offset.reset": "error", "check.crcs": True}
+Application = Callable[[], None]
 
 
 def partitions(topic: str, *offset: int) -> list[TopicPartition]:
     return [TopicPartition(topic, partition, *offset) for partition in range(PARTITIONS[topic])]
 
 
-def read_topic(config: dict, topic: str) -> Iterator[Message]:
+def read_topic(config: dict, topic: str, count: int = 0) -> Iterator[Message]:
+    """`count` is the number of partitions, if `PARTITIONS` lacks the topic."""
     with closing(Consumer(config | READER | {"enable.partition.eof": True})) as consumer:
-        consumer.assign(partitions(topic, OFFSET_BEGINNING))
-        unfinished = set(range(PARTITIONS[topic]))
+        unfinished = set(range(count or PARTITIONS[topic]))
+        consumer.assign([TopicPartition(topic, it, OFFSET_BEGINNING) for it in unfinished])
         while unfinished:
             message = consumer.poll(PATIENCE_SECONDS)
             if message is None:
@@ -87,17 +90,30 @@ class Clients:
     def __init__(self, site: Site, history: History, seed: int) -> None:
         self.site, self.history, self.draw = site, history, random.Random(seed)
         self.poisons, self.racks = [FAILS], [""]
-        self.has_old_brokers = True
+        self.has_old_brokers = False
+        """Whether a broker runs 0.2.0."""
         self.sequences: Counter[tuple[str, int]] = Counter()
         self.producing, self.consuming = threading.Event(), threading.Event()
         self.threads: dict[threading.Event, list[Future]] = {}
+        self.producers = [self.produce, self.produce_invalid]
+        self.consumers = [self.bill, self.bill, self.replay, self.total, self.audit, self.work, self.work]
+        self.activities = list(ACTIVITIES)
 
     def start(self) -> None:
-        self.spawn(self.producing, self.produce, self.produce_invalid)
-        self.spawn(self.consuming, self.bill, self.bill, self.replay, self.total, self.audit, self.work, self.work)
+        self.spawn(self.producing, *self.producers)
+        self.spawn(self.consuming, *self.consumers)
 
-    def spawn(self, running: threading.Event, *applications: Callable[[], None]) -> None:
-        def supervise(application: Callable[[], None]) -> None:
+    def add(self, producers: list[Application], consumers: list[Application], activities: list[str]) -> None:
+        """Starts more applications beside those that run."""
+        self.history.started |= dict.fromkeys(activities, time.time())
+        self.producers += producers
+        self.consumers += consumers
+        self.activities += activities
+        self.spawn(self.producing, *producers)
+        self.spawn(self.consuming, *consumers)
+
+    def spawn(self, running: threading.Event, *applications: Application) -> None:
+        def supervise(application: Application) -> None:
             while running.is_set():
                 try:
                     application()
@@ -106,7 +122,7 @@ class Clients:
                     time.sleep(TICK_SECONDS)
 
         running.set()
-        self.threads[running] = [in_background(supervise, application) for application in applications]
+        self.threads.setdefault(running, []).extend(in_background(supervise, it) for it in applications)
 
     def stop(self, running: threading.Event) -> None:
         running.clear()
@@ -121,7 +137,8 @@ class Clients:
             for threads in self.threads.values():
                 for thread in filter(Future.done, threads):
                     thread.result()
-            return [it for it in ACTIVITIES if it.startswith(verb) and self.history.progress[it][-1:] < [since]]
+            wanted = (it for it in self.activities if it.startswith(verb))
+            return [it for it in wanted if self.history.progress[it][-1:] < [since]]
 
         wait_for("the clients", stalled)
 
@@ -170,7 +187,8 @@ class Clients:
                         turn, rest = divmod(self.history.sent[JOBS], POISON_EVERY)
                         key += f"-{HEALTHY if rest else self.poisons[turn % len(self.poisons)]}"
                     value = ORDER_PREFIX + self.draw.randbytes(ORDER_BYTES)
-                    producer.produce(topic, value, key, partition, on_delivery=delivered)
+                    headers = {"region": region(key)}
+                    producer.produce(topic, value, key, partition, on_delivery=delivered, headers=headers)
                     self.sequences[topic, partition] += 1
                     self.history.sent[topic] += 1
             end = time.monotonic() + TICK_SECONDS

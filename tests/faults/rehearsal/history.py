@@ -7,10 +7,16 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from faults.history import checker as transactions
+
 ORDERS, TOTALS, JOBS, DEAD_LETTERS = "shop.orders", "shop.totals", "shop.jobs", "shop.dead"
 PARTITIONS = {ORDERS: 6, TOTALS: 3, JOBS: 3, DEAD_LETTERS: 1}
 INTERNAL_TOPICS = ("__consumer_offsets", "__transaction_state")
 BILLING, PIPELINE, WORKERS = "shop.billing", "shop.pipeline", "shop.workers"
+TENANT, TENANT_ADMIN = "acme", "ann@acme"
+VIEW, PARCELS = "eu-orders", "parcels"
+"""The tenant's view of the orders, and its AMQP queue."""
+MESSAGE_GROUPS = 5
 HEALTHY, FAILS, CRASHES = "healthy", "fails", "crashes"
 """The kinds of job. A job's key ends with its kind."""
 
@@ -29,6 +35,11 @@ class Record(NamedTuple):
 def sequence(key: str) -> int:
     """The position of an order or a job among those sent to its partition."""
     return int(key.split("-")[1])
+
+
+def region(key: str) -> str:
+    """An order's header. The view shows those of `eu`."""
+    return "eu" if sequence(key) % 4 == 0 else "us"
 
 
 def add_order(totals: dict[str, bytes], order: Record) -> str:
@@ -97,6 +108,15 @@ class Contents:
 
 
 @dataclass
+class Derived:
+    """What the view, the table and the AMQP queue of a cluster at rest hold."""
+
+    viewed: list[Record]
+    rows: list[Record]
+    messages: list[int]
+
+
+@dataclass
 class History:
     sent: Counter[str] = field(default_factory=Counter)
     acknowledged: dict[str, list[Record]] = field(default_factory=lambda: {ORDERS: [], JOBS: []})
@@ -123,3 +143,11 @@ class History:
     incidents: list[Incident] = field(default_factory=list)
     usage: dict[str, list[Usage]] = field(default_factory=lambda: defaultdict(list))
     contents: dict[str, Contents] = field(default_factory=dict)
+    derived: dict[str, Derived] = field(default_factory=dict)
+    viewed: list[Record] = field(default_factory=list)
+    messages_accepted: int = 0
+    """The messages are numbered from 0, and each is accepted before the next is sent."""
+    messages_received: list[int] = field(default_factory=list)
+    transactions: transactions.History | None = None
+    started: dict[str, float] = field(default_factory=dict)
+    """When each activity began that needs the newest cluster version."""

@@ -8,6 +8,7 @@ import re
 import shutil
 import threading
 import time
+import zlib
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -15,14 +16,32 @@ from statistics import fmean
 
 from confluent_kafka import Consumer
 from faults.cluster.bank import in_background
+from features.tables.engines import PyIceberg
 from harness.brokers import Ottla
 from harness.measure import anonymous_mb
+from harness.stores import SeaweedFS
 
-from .clients import partitions, read_topic
-from .history import BILLING, ORDERS, PARTITIONS, PIPELINE, WORKERS, Contents, History, Record, Status, Usage
-from .sites import CACHE_BYTES, PATIENCE_SECONDS, Site
+from .clients import ORDER_PREFIX, partitions, read_topic
+from .history import (
+    BILLING,
+    ORDERS,
+    PARCELS,
+    PARTITIONS,
+    PIPELINE,
+    TENANT_ADMIN,
+    VIEW,
+    WORKERS,
+    Contents,
+    Derived,
+    History,
+    Record,
+    Status,
+    Usage,
+)
+from .sites import CACHE_BYTES, PATIENCE_SECONDS, Site, wait_for
 
 STATUS_INTERVAL_SECONDS = 1.5
+PARCEL_PARTITIONS = 3
 ALARM = re.compile(r" ERROR |panicked|corrupt|another copy of this cluster")
 
 
@@ -81,3 +100,25 @@ def contents(site: Site) -> Contents:
     records = {it: sorted(map(Record.of, read_topic(config, it)), key=lambda it: it.partition) for it in PARTITIONS}
     schema = site.run(f"schema get {ORDERS}-value")
     return Contents(records, committed_offsets(site), schema, sorted(site.run("acl list").splitlines()), lag(site))
+
+
+def derived(site: Site, store: SeaweedFS) -> Derived:
+    """Waits until the table has every order."""
+
+    def behind() -> dict | None:
+        table = site.report(f"table describe {ORDERS}")
+        is_current = (table["state"], table["lag_offsets"], table["unavailable_partitions"]) == ("running", 0, 0)
+        return None if is_current else table
+
+    wait_for("the table", behind)
+    table = PyIceberg(store).table(site.report(f"table describe {ORDERS}")["metadata_location"])
+    rows = [
+        Record(
+            it["_kafka_partition"], it["_kafka_offset"], it["_kafka_key"].decode(), zlib.crc32(ORDER_PREFIX + it["items"])
+        )
+        for batch in table.scan().to_arrow_batch_reader()
+        for it in batch.to_pylist()
+    ]
+    config = site.client_config(TENANT_ADMIN)
+    viewed = [Record.of(it) for it in read_topic(config, VIEW, PARTITIONS[ORDERS])]
+    return Derived(viewed, rows, sorted(int(it.value()) for it in read_topic(config, PARCELS, PARCEL_PARTITIONS)))

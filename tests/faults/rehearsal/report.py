@@ -8,13 +8,16 @@ from .checker import SLACK, USAGE_SAMPLES_MIN, thirds
 from .history import DEAD_LETTERS, JOBS, ORDERS, TOTALS, History
 from .status_checks import longest_pause
 
-VERBS = ("produce", "bill", "total", "audit", "work")
+VERBS = ("produce", "bill", "total", "audit", "work", "view", "send", "receive")
 
 
 def print_incidents(history: History) -> None:
     def pauses(periods: list[tuple[float, float]]) -> list[float]:
-        by_verb = [[times for name, times in history.progress.items() if name.startswith(verb)] for verb in VERBS]
-        return [max(longest_pause(times, *period) for times in lists for period in periods) for lists in by_verb]
+        longest = dict.fromkeys(VERBS, 0.0)
+        for name, times in history.progress.items():
+            verb, started = name.split()[0], history.started.get(name, 0)
+            longest[verb] = max([longest[verb], *(longest_pause(times, *it) for it in periods if it[0] >= started)])
+        return list(longest.values())
 
     rows = []
     for kind in dict.fromkeys(it.kind for it in history.incidents if it.healed):
@@ -45,3 +48,7 @@ def print_totals(history: History) -> None:
     print(f"{len(history.audited)} totals read, {stored[TOTALS]} left after compaction")
     print(f"{stored[JOBS]} jobs, {len(history.deliveries)} deliveries, {stored[DEAD_LETTERS]} dead letters")
     print(f"{len(history.offset_reads)} committed offsets read, {len(history.statuses)} statuses")
+    final, transactions = history.derived["final"], history.transactions.transactions
+    print(f"{len(final.rows)} rows, and {len(final.viewed)} orders in the view")
+    print(f"{history.messages_accepted} AMQP messages, {len(history.messages_received)} deliveries")
+    print(f"{len(transactions)} transactions of the history's workers")

@@ -71,6 +71,13 @@ class Site(Cluster):
     def bootstrap(self) -> str:
         return ",".join(self.brokers[number].bootstrap for number in SEEDS if number in self.brokers)
 
+    def amqp_address(self, number: int) -> str:
+        return f"127.0.0.1:{self.port + 300 + number}"
+
+    def open_amqp_port(self, number: int) -> None:
+        """Takes effect at the broker's next start. Earlier releases reject the key."""
+        self.brokers[number].configure(amqp_listen=self.amqp_address(number))
+
     def rack(self, number: int) -> str:
         return self.brokers[number].settings["broker_rack"]
 
@@ -80,8 +87,8 @@ class Site(Cluster):
     def client_config(self, user: str) -> dict[str, object]:
         return self.user(user).librdkafka() | {"bootstrap.servers": self.bootstrap}
 
-    def attempt(self, command: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
-        arguments = [self.cli or ottla_binary(), *command.split(), "-b", self.bootstrap, *self.user("admin").flags()]
+    def attempt(self, command: str, stdin: str = "", user: str = "admin") -> subprocess.CompletedProcess[str]:
+        arguments = [self.cli or ottla_binary(), *command.split(), "-b", self.bootstrap, *self.user(user).flags()]
         environment = {name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")}
         return subprocess.run(
             arguments,
@@ -94,17 +101,17 @@ class Site(Cluster):
             check=False,
         )
 
-    def run(self, command: str, stdin: str = "") -> str:
-        done = self.attempt(command, stdin)
+    def run(self, command: str, stdin: str = "", user: str = "admin") -> str:
+        done = self.attempt(command, stdin, user)
         with (self.home / "log-commands").open("a") as log:
             log.write(f"{time.strftime('%H:%M:%S', time.gmtime())} $ ottla {command}\n{done.stdout}{done.stderr}")
         assert done.returncode == 0, f"ottla {command}: exit code {done.returncode}\n{done.stdout}{done.stderr}"
         return done.stdout
 
-    def report(self, command: str) -> dict:
+    def report(self, command: str, user: str = "admin") -> dict:
         """A command's JSON, whatever its exit code."""
         deadline = time.monotonic() + PATIENCE_SECONDS
-        while not (done := self.attempt(f"{command} --format json")).stdout:
+        while not (done := self.attempt(f"{command} --format json", user=user)).stdout:
             assert time.monotonic() < deadline, f"ottla {command}: {done.stderr}"
             time.sleep(1)
         return json.loads(done.stdout)

@@ -60,7 +60,7 @@ def check(history: History) -> Iterator[tuple[str, object]]:
             yield "wrong-exit-code", status
 
     for activity, times in history.progress.items():
-        for began, ended in pairwise([statuses[0].began, *times, statuses[-1].ended]):
+        for began, ended in pairwise([history.started.get(activity, statuses[0].began), *times, statuses[-1].ended]):
             if ended - began > STALL_SECONDS:
                 meanwhile = [it for it in statuses if began <= it.began < ended]
                 if sum(end - start for start, end in periods(meanwhile, is_available)) > STALL_SECONDS:

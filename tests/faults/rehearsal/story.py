@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 import time
 from contextlib import ExitStack
 from pathlib import Path
@@ -18,13 +19,19 @@ from .history import (
     INTERNAL_TOPICS,
     JOBS,
     ORDERS,
+    PARCELS,
     PARTITIONS,
+    TENANT,
+    TENANT_ADMIN,
     TOTALS,
+    VIEW,
     WORKERS,
     History,
     Incident,
 )
 from .sites import CACHE_BYTES, RACKS, SEEDS, Primary, Site, say, wait_for
+from .tenant_clients import TenantClients
+from .transactions import Transactions
 
 # Short intervals and small segments fit months of rolls, uploads and compactions into an hour.
 INTERVALS = {"upload": 10, "backup": 5, "cleanup": 60}
@@ -53,6 +60,8 @@ class Story:
         stack.callback(self.standby.remove)
         stack.callback(self.restored.remove)
         self.clients = Clients(self.primary, history, seed)
+        self.transactions = Transactions(self.primary, seed)
+        stack.callback(self.transactions.remove)
 
     def install(self, release: Path) -> None:
         say("starting the last release")
@@ -74,6 +83,8 @@ class Story:
             primary.run(f"topic create {topic} --partitions {PARTITIONS[topic]} {SEGMENTS} {options}")
         primary.run(f"queue create {WORKERS} --topic {JOBS} --dead-letter {DEAD_LETTERS}")
         primary.cli = None
+        self.clients.has_old_brokers = b" 0.2." in subprocess.check_output([release, "--version"])
+        self.transactions.start()
         self.clients.start()
         self.clients.wait_progress()
         for topic in INTERNAL_TOPICS:
@@ -88,6 +99,8 @@ class Story:
                 primary.run(f"cluster can-stop {number} --wait")
                 broker.stop()
                 broker.binary = binary
+                if direction == "forward again":
+                    primary.open_amqp_port(number)
                 broker.start()
                 self.clients.wait_progress()
             primary.wait_until_succeeds("cluster status")
@@ -101,6 +114,21 @@ class Story:
         self.clients.racks = sorted(set(RACKS.values()))
         primary.wait_balanced()
         self.history.incidents.append(Incident("upgrade", primary.ids, began, ended=time.time(), healed=time.time()))
+
+    def add_features(self) -> None:
+        """Starts to use what needs the newest cluster version."""
+        say("adding a table, and a tenant with a view and an AMQP queue")
+        primary, admin = self.primary, self.primary.user(TENANT_ADMIN)
+        primary.run(f"topic alter {ORDERS} --set ottla.table.enable=true --set ottla.table.commit.ms=10s")
+        Login.drawn(admin.authority, admin.user, admin.password_file)
+        name = TENANT_ADMIN.partition("@")[0]
+        primary.run(f"tenant create {TENANT} --admin {name} --storage 1GiB --new-password-file {admin.password_file}")
+        primary.run(f"view create {VIEW} --from {ORDERS} --filter @header.region=eu --to-tenant {TENANT}")
+        options = f"--partitions {observer.PARCEL_PARTITIONS} {SEGMENTS} {TIERED}"
+        primary.run(f"topic create {PARCELS} {options}", user=TENANT_ADMIN)
+        primary.run(f"queue create {PARCELS} --topic {PARCELS} --jms", user=TENANT_ADMIN)
+        TenantClients(self.clients).start()
+        self.clients.wait_progress()
 
     def link(self) -> None:
         say("linking the standby")
@@ -117,12 +145,14 @@ class Story:
     def back_up(self, plants_loss: bool) -> None:
         say("stopping the clients, with a backlog")
         primary, clients = self.primary, self.clients
+        self.history.transactions = self.transactions.finish()
         self.history.audited_live = len(self.history.audited)
         clients.stop(clients.consuming)
         clients.wait_progress("produce")
         clients.stop(clients.producing)
         say(primary.run("cluster backup").strip())
         self.history.contents["primary"] = contents = observer.contents(primary)
+        self.history.derived["primary"] = observer.derived(primary, self.store.store)
 
         wait_for("the standby's offsets", lambda: observer.committed_offsets(self.standby) != contents.offsets)
         self.standby.run(f"link verify primary --source-profile {PROFILE}")
@@ -141,9 +171,13 @@ class Story:
     def restore(self) -> None:
         say("restoring onto empty disks")
         restored, clients = self.restored, self.clients
+        for number in SEEDS:
+            restored.open_amqp_port(number)
         restored.start()
         restored.run("cluster restore --take-over")
         self.history.contents["restored"] = observer.contents(restored)
+        restored.wait_until_succeeds(f"table rebuild {ORDERS} --apply --yes")
+        self.history.derived["restored"] = observer.derived(restored, self.store.store)
 
         say("resuming the clients")
         clients.site = restored
@@ -151,7 +185,9 @@ class Story:
         clients.wait_progress()
         clients.stop(clients.producing)
         wait_for("the backlog", lambda: {group: lag for group, lag in observer.lag(restored).items() if lag})
+        wait_for("the AMQP queue", lambda: restored.report(f"queue describe {PARCELS}", TENANT_ADMIN)["pending"])
         clients.stop(clients.consuming)
+        self.history.derived["final"] = observer.derived(restored, self.store.store)
         self.history.contents["final"] = observer.contents(restored)
         restored.wait_until_succeeds("cluster status")
         # Before the restore, this could have repaired the backup.

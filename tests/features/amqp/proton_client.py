@@ -93,8 +93,12 @@ class Connection:
         authority: Path | None = None,
         client_id: str | None = None,
         sasl: bool = True,
+        idle_seconds: float = 0,
     ) -> None:
-        """Uses TLS if there is an `authority`, and asks for the sole use of a `client_id`."""
+        """Uses TLS if there is an `authority`, and asks for the sole use of a `client_id`.
+
+        With `idle_seconds`, it gives up on a broker that is silent for so long.
+        """
         self.engine, self.transport, self.numbers = proton.Connection(), proton.Transport(), itertools.count()
         host, port = address.rsplit(":", 1)
         self.engine.container, self.engine.hostname = client_id or str(uuid.uuid4()), host
@@ -105,9 +109,10 @@ class Connection:
         if sasl:
             self.transport.sasl().allowed_mechs("PLAIN" if login else "ANONYMOUS")
             self.transport.sasl().allow_insecure_mechs = True
+        self.transport.idle_timeout = idle_seconds
         self.transport.bind(self.engine)
         self.is_over = False
-        self.socket = socket.create_connection((host, int(port)), PATIENCE_SECONDS)
+        self.socket = socket.create_connection((host, int(port)), idle_seconds or PATIENCE_SECONDS)
         try:
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if authority:

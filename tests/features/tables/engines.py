@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Any, Self
 
 import duckdb
-import installation
 import pyarrow as pa
 import pyarrow.parquet as pq
+from features.tables import installation
 from harness import programs
 from harness.stores import SeaweedFS
 from pyiceberg.catalog.rest import RestCatalog

@@ -35,15 +35,10 @@ class Application:
         self.consumer.assign([TopicPartition("out", it, 0) for it in range(PARTITIONS)])
 
         login, home = admin.login, testbed.home
-        module = "org.apache.kafka.common.security.scram.ScramLoginModule"
         own = {
             "bootstrap.servers": admin.bootstrap,
             "state.dir": str(home / f"state-{admin.tenant}"),
-            "security.protocol": "SASL_SSL",
-            "ssl.truststore.type": "PEM",
-            "ssl.truststore.location": str(login.authority),
-            "sasl.mechanism": "SCRAM-SHA-256",
-            "sasl.jaas.config": f'{module} required username="{login.user}" password="{login.password}";',
+            **login.java(),
         }
         file = properties(home / f"{admin.tenant}.properties", **STREAMS, **SESSION, **own)
         command = [*JAVA, f"-Djava.io.tmpdir={home}", "-cp", classpath, "ottla.WordCount", file]

@@ -78,6 +78,10 @@ final class Actor {
     private Map<String, Object> config(Map<String, Object> own) {
         Map<String, Object> config = new HashMap<>(own);
         config.putAll(Map.of("bootstrap.servers", bootstrap, "client.id", name, "metric.reporters", ""));
+        for (String line : System.getenv().getOrDefault("CLIENT_SETTINGS", "").lines().toList()) {
+            String[] setting = line.split("=", 2);
+            config.put(setting[0], setting[1]);
+        }
         return config;
     }
 
