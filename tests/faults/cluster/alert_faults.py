@@ -382,7 +382,8 @@ def issuer_away(cluster: Watched) -> Iterator[Meanwhile]:
     with socket.socket() as issuer:
         issuer.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{issuer.getsockname()[1]}/keys"
-        with restarted(cluster):
+        # A broker without the issuer's keys is unhealthy.
+        with restarted(cluster, heals=False):
             cluster.brokers[1].configure(oauth_jwks=url, oauth_issuer="issuer", oauth_audience="ottla")
         yield None
         with restarted(cluster):

@@ -88,6 +88,15 @@ def accepts(node: Node, key: Key) -> bool:
         return code == 0 and not challenge
 
 
+def is_disconnected(node: Node, key: Key) -> bool:
+    """A broker that cannot fetch a token's key closes the connection, so that the client retries."""
+    try:
+        accepts(node, key)
+    except ConnectionError:
+        return True
+    return False
+
+
 def expect_accepted(node: Node, key: Key) -> None:
     assert accepts(node, key), f"a valid token was rejected: {node.log()[-400:]}"
 
@@ -109,7 +118,12 @@ def an_empty_file_withdraws_the_keys(home: Path) -> None:
 def await_fetch(node: Node, web: WebServer, key: Key) -> None:
     """Log in until that makes the broker fetch the key set, which it does at most every five seconds."""
     before = len(web.requests)
-    eventually("the key set is fetched again", lambda: accepts(node, key) or len(web.requests) > before, True, DEADLINE)
+
+    def has_fetched() -> bool:
+        is_disconnected(node, key)
+        return len(web.requests) > before
+
+    eventually("the key set is fetched again", has_fetched, True, DEADLINE)
 
 
 def an_empty_set_at_a_url_withdraws_the_keys(home: Path) -> None:
@@ -161,7 +175,7 @@ def redirects_are_followed(home: Path) -> None:
 
 def a_redirect_loop_ends(home: Path) -> None:
     with WebServer() as web, broker(home, redirect(web, "/loop", "/loop")) as node:
-        assert not accepts(node, Key()), "a token was accepted without keys"
+        assert is_disconnected(node, Key()), "a token was judged without keys"
         eventually("the key set is requested", lambda: bool(web.requests), True, DEADLINE)
         # A client without a limit would go on until its timeout, with thousands of requests.
         assert len(web.requests) < 200, f"{len(web.requests)} redirects were followed"
@@ -180,7 +194,7 @@ def no_redirect_leads_from_https_to_http(home: Path, starts_with_http: bool = Fa
     with WebServer() as plain, WebServer(files) as secure:
         url = redirect(secure, "/moved", publish(plain, key))
         with broker(home, redirect(plain, "/start", url) if starts_with_http else url, ca=files.ca) as node:
-            assert not accepts(node, key), "keys were fetched over HTTP"
+            assert is_disconnected(node, key), "keys were fetched over HTTP"
             assert secure.requests, f"the HTTPS server got no request: {node.log()[-400:]}"
             assert "/keys" not in plain.requests, "the redirect was followed"
 
@@ -194,7 +208,7 @@ def a_private_ca_is_trusted(home: Path) -> None:
 def untrusted_server(home: Path, files: pki.Files, **oauth: object) -> None:
     key = Key()
     with WebServer(files) as web, broker(home, publish(web, key), **oauth) as node:
-        assert not accepts(node, key), "keys from an untrusted server were accepted"
+        assert is_disconnected(node, key), "keys from an untrusted server were accepted"
         assert web.connections > 0, "the broker did not connect"
         expect("the requests", web.requests, [])
 
