@@ -50,9 +50,13 @@ def said(outcome: tuple[int, str], code: int, *words: str) -> None:
 def looked_at(cluster: Cluster, survivor: int, lost: list[int]) -> None:
     """What must not be done is refused, and without --apply nothing is changed."""
     home = cluster.brokers[survivor].data_dir
-    before = contents(home)
+    crashed = contents(home)
     names = ",".join(map(str, lost))
     said(recover(cluster, survivor, "--lost", str(lost[0])), 1, "survive: start them")
+    before = contents(home)
+    # The replay also appends the records that were only in the WAL to their segments.
+    replayed = {name: data[: len(crashed.get(name, b""))] if name.endswith(".log") else data for name, data in before.items()}
+    expect("files that the replay has changed", [name for name in crashed | before if crashed.get(name) != replayed.get(name)], [])
     said(recover(cluster, survivor, "--lost", f"{survivor},{lost[0]}"), 1, "so it cannot be declared lost")
     said(recover(cluster, survivor, "--lost", f"{names},9"), 1, "there is no broker 9")
     outcome = recover(cluster, survivor, "--lost", names)
