@@ -42,8 +42,7 @@ pub struct Run<'a> {
 
 impl Model {
     /// `own` has what the client holds in its open transaction.
-    fn check_delivery(&self, text: &str, own: &[String]) {
-        assert!(self.unfinished[text] > 0, "finished-redelivered: {text}");
+    fn check_order(&self, text: &str, own: &[String]) {
         let (group, number) = text.split_once(' ').expect("a group and a number");
         let previous = number
             .parse::<u32>()
@@ -188,7 +187,7 @@ impl<'a> Run<'a> {
             self.world.sleep(0..30).await;
             let mut model = self.model.borrow_mut();
             if queue == TOPIC {
-                model.check_delivery(&text, &[]);
+                model.check_order(&text, &[]);
                 model.handled.insert(text);
             } else {
                 let (number, text) = text.split_once(':').expect("a transaction and a text");
@@ -233,7 +232,10 @@ impl<'a> Run<'a> {
             self.model.borrow_mut().transactions.push(Some(false));
             connection.client.flow(3, round * BATCH, BATCH, true);
             while let Frame::Message(delivery, text) = connection.next().await? {
-                self.model.borrow().check_delivery(&text, &own);
+                self.model.borrow().check_order(&text, &own);
+                // Only the relay checks this: a consumer may have prefetched its copy before the commit.
+                let unfinished = self.model.borrow().unfinished[&text];
+                assert!(unfinished > 0, "finished-redelivered: {text}");
                 connection.client.accept(delivery, Some(&id));
                 (0..2).for_each(|handle| {
                     _ = connection.client.send(
