@@ -169,7 +169,7 @@ class Mover:
             self.start_producer()
             transfer.outcome = Outcome.FENCED
             following = self.half_way()
-            with contextlib.suppress(Refused):
+            with contextlib.suppress(Refused, TimeoutError):
                 zombie.call(*self.draw.choice([("commit",), self.sending(transfer, 0), self.sending(transfer, 1)]))
                 transfer.acked_at = time.monotonic()
         finally:

@@ -6,21 +6,21 @@ import random
 import time
 
 from faults.disks.device import system
-from harness.stores import Proxy
 
 from . import observer
-from .clients import Clients
 from .history import PARTITIONS, Incident
-from .sites import SEEDS, Primary, Site, say, wait_for
+from .sites import SEEDS, say, wait_for
 from .status_checks import is_named
+from .story import Story
 
 HOLD_SECONDS, CALM_SECONDS = (5, 45), 8
 
 
 class Incidents:
-    def __init__(self, primary: Primary, standby: Site, store: Proxy, clients: Clients, seed: int) -> None:
-        self.primary, self.standby, self.store, self.clients = primary, standby, store, clients
-        self.history, self.draw = clients.history, random.Random(seed)
+    def __init__(self, story: Story, seed: int) -> None:
+        self.primary, self.standby, self.store = story.primary, story.standby, story.store
+        self.clients, self.transactions = story.clients, story.transactions
+        self.history, self.draw = story.history, random.Random(seed)
         self.survivor = self.draw.choice(SEEDS)
         """Only the blackout ends this broker's process, so that restarts do not hide a leak."""
 
@@ -43,6 +43,7 @@ class Incidents:
         self.standby.wait_until_succeeds("link describe primary")
         self.clients.wait_progress()
         self.history.incidents[-1].healed = time.time()
+        self.transactions.wait_progress()
         # A power cut copies the disk's image, which would otherwise grow.
         for number in self.primary.ids:
             system("fstrim", str(self.primary.filesystems[number].mount_point))

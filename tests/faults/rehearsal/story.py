@@ -84,7 +84,7 @@ class Story:
         primary.run(f"queue create {WORKERS} --topic {JOBS} --dead-letter {DEAD_LETTERS}")
         primary.cli = None
         self.clients.has_old_brokers = b" 0.2." in subprocess.check_output([release, "--version"])
-        self.transactions.start()
+        self.transactions.start(f"{SEGMENTS} {TIERED}")
         self.clients.start()
         self.clients.wait_progress()
         for topic in INTERNAL_TOPICS:
@@ -104,6 +104,7 @@ class Story:
                 broker.start()
                 self.clients.wait_progress()
             primary.wait_until_succeeds("cluster status")
+            self.transactions.wait_progress()
         self.clients.has_old_brokers = False
         say(primary.run("cluster upgrade --apply").strip())
         # As in a new queue. Otherwise, a crashed worker's partitions wait until its session expires.

@@ -11,7 +11,7 @@ from faults.history import checker
 from faults.history.workers import PARTITIONS, TOPIC, Worker, clients
 from faults.history.workload import read_history
 
-from .sites import PATIENCE_SECONDS, Site
+from .sites import PATIENCE_SECONDS, Site, wait_for
 
 USER = "shop"
 CLIENTS = ("java", "librdkafka")
@@ -25,9 +25,9 @@ class Transactions:
         self.running: list[Future] = []
         self.stopping = threading.Event()
 
-    def start(self) -> None:
+    def start(self, topic_options: str) -> None:
         site, login, programs = self.site, self.site.user(USER), clients()
-        site.run(f"topic create {TOPIC} --partitions {PARTITIONS} -c retention.ms=-1")
+        site.run(f"topic create {TOPIC} --partitions {PARTITIONS} {topic_options}")
         site.run(f"acl allow --principal {USER} --producer --consumer --topic {TOPIC} --group * --transactional-id *")
         for client, settings in zip(CLIENTS, (login.java(), login.librdkafka()), strict=True):
             lines = "\n".join(f"{name}={value}" for name, value in settings.items())
@@ -36,6 +36,17 @@ class Transactions:
             worker.init_seconds = PATIENCE_SECONDS
             self.workers.append(worker)
             self.running.append(in_background(worker.run, self.stopping))
+
+    def wait_progress(self) -> None:
+        """Waits until each worker has committed again."""
+        before = [it.commits for it in self.workers]
+
+        def stalled() -> list[str]:
+            for running in filter(Future.done, self.running):
+                running.result()
+            return [name for name, it, commits in zip(CLIENTS, self.workers, before, strict=True) if it.commits == commits]
+
+        wait_for("the transactional workers", stalled)
 
     def finish(self) -> checker.History:
         self.stopping.set()
