@@ -54,7 +54,8 @@ class Front:
     def __init__(self, label: str, log: Path, operator: str, routes: dict[socket.socket, str]) -> None:
         """Creates both tenants. `routes` has the address of a broker's SASL listener for each listening socket."""
         self.label, self.log, self.operator, self.routes = label, log, operator, routes
-        self.admin = create_tenant(operator, "acme", "ann")
+        # Together, the scenarios of all clients exceed the default limit.
+        self.admin = create_tenant(operator, "acme", "ann", "--partitions", "10000")
         self.neighbor = Neighbor(operator, list(routes.values()))
         self.responses = 0
         for listener, address in routes.items():

@@ -50,8 +50,8 @@ class User(NamedTuple):
         return wire
 
 
-def create_tenant(operator: str, name: str, admin: str) -> User:
-    command = [brokers.ottla_binary(), "tenant", "create", name, "--admin", admin, "--brokers", operator]
+def create_tenant(operator: str, name: str, admin: str, *limits: str) -> User:
+    command = [brokers.ottla_binary(), "tenant", "create", name, "--admin", admin, *limits, "--brokers", operator]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     expect(f"the exit code of tenant create ({done.stderr})", done.returncode, 0)
     return User(f"{admin}@{name}", done.stdout.strip())
