@@ -52,6 +52,9 @@ class Actors:
 
     def listen(self) -> None:
         for line in self.process.stdout:
+            # A kill can cut the last line short.
+            if not line.endswith("\n"):
+                break
             name, outcome, *words = line.split()
             if outcome == "ok":
                 self.waiting.pop(name).set_result(words)
