@@ -35,11 +35,11 @@ impl ProducerContext for Counts {
 
 /// Fills a record with unique pseudorandom bytes.
 fn fill(record: &mut [u8; RECORD_BYTES], state: &mut u64) {
-    for word in record.chunks_exact_mut(8) {
+    for word in record.as_chunks_mut().0 {
         *state ^= *state << 13;
         *state ^= *state >> 7;
         *state ^= *state << 17;
-        word.copy_from_slice(&state.to_le_bytes());
+        *word = state.to_le_bytes();
     }
 }
 

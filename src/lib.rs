@@ -4,6 +4,12 @@
 //! test. The broker itself is a set of internal crates, described in
 //! `docs/internals/architecture.md`.
 
+// Only tests and benchmarks use these, but Cargo has no optional dev-dependencies.
+#[cfg(feature = "criterion")]
+use criterion as _;
+#[cfg(feature = "interop")]
+use {kafka_protocol as _, rdkafka as _};
+
 mod released;
 pub mod testing;
 

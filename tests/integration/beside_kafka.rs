@@ -8,7 +8,7 @@
 //! test unless [`differences`] lists it with a reason, and `docs/reference/compatibility.md` has a
 //! row for every reason.
 //!
-//! To record Kafka's responses again, use a Kafka broker without topics (requires Java 17 and
+//! To record Kafka's responses again, use a Kafka broker without topics (requires Java 25 and
 //! Maven):
 //!
 //! ```text

@@ -40,8 +40,9 @@ impl Collector {
         };
         let tls = tls().map_err(|why| format!("admin.otlp: {why}"))?;
         let endpoint = Endpoint::open("admin.otlp", &with_path(url), tls, RoutingPolicy::Direct)?;
-        let read =
-            |place| reloaded::secret("admin.otlp_authorization", place, |text| text.parse().ok());
+        // Unlike `parse`, this accepts text that is not ASCII.
+        let header = |text: &str| HeaderValue::from_bytes(text.as_bytes()).ok();
+        let read = |place| reloaded::secret("admin.otlp_authorization", place, header);
         let authorization = config
             .admin
             .otlp_authorization

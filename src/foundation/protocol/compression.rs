@@ -254,8 +254,10 @@ fn compress_lz4(plain: &[u8]) -> Vec<u8> {
         .block_mode(BlockMode::Independent)
         .block_size(BlockSize::Max64KB);
     let mut writer = FrameEncoder::with_frame_info(info, Vec::new());
+    // Without the flush, a frame of one block gets a content size, which Kafka does not write.
     writer
         .write_all(plain)
+        .and_then(|()| writer.flush())
         .expect("writing to memory cannot fail");
     writer.finish().expect("writing to memory cannot fail")
 }
@@ -378,7 +380,7 @@ impl Read for SnappyBlocks<'_> {
 
 /// A reader that decompresses concatenated LZ4 frames. Each frame gets a new decoder, because a
 /// reused decoder would assume that the previous frame's buffer sizes still apply. A frame without
-/// an end mark is an error, as in the Java client. The decoder does not detect this case itself.
+/// an end mark is an error, as in the Java client. The decoder would accept a legacy one.
 struct Lz4Frames<'a> {
     decoder: lz4_flex::frame::FrameDecoder<Input<'a>>,
     has_ended: bool,

@@ -347,7 +347,6 @@ impl Archiver {
     }
 
     /// Runs all tasks. Never returns. Boxed, so that it is compiled in this crate.
-    #[must_use]
     pub fn run(&self) -> BoxFuture<'_, ()> {
         let environment = &self.environment;
         let cluster_tasks = Box::pin(async {

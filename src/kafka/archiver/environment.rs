@@ -22,7 +22,7 @@ use ottla_state::metadata::storage::{DirectoryOrigin, HistoryChange, Lease};
 use ottla_state::metadata::{ClusterMetadata, Record};
 use ottla_state::topic_config::TopicConfig;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 

@@ -29,7 +29,7 @@ use ottla_security::Security;
 use ottla_state::metadata::storage::DirectoryOrigin;
 use ottla_state::metadata::{ClusterVersion, DirectoryId, Endpoints};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use storage::{open_data_dir, start_flusher};
 
 use crate::bootstrap;

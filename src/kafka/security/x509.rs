@@ -100,8 +100,8 @@ pub(super) fn unsupported_key(
                 return None;
             };
             let bits = 8 * rsa.modulus.iter().skip_while(|byte| **byte == 0).count();
-            Some(format!("an RSA key of {bits} bits"))
-                .filter(|_| !(2048..=rsa_bits_max).contains(&bits))?
+            (!(2048..=rsa_bits_max).contains(&bits))
+                .then(|| format!("an RSA key of {bits} bits"))?
         }
         ("1.2.840.10045.2.1", Some("1.2.840.10045.3.1.7" | "1.3.132.0.34"))
         | ("1.3.101.112", _) => return None,

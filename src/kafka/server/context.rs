@@ -27,7 +27,7 @@ use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 use ottla_state::tenants::Limit;
 use ottla_state::tenants::{Selection, View};
 use ottla_state::topic_config::{self, BrokerValues};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::cluster_health::ClusterHealth;

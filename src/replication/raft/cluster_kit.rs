@@ -25,7 +25,7 @@ use ottla_protocol::record::{BatchBuilder, NewRecord};
 use ottla_state::StateMachine;
 use ottla_state::partition::PartitionState;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;

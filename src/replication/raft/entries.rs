@@ -144,7 +144,7 @@ pub(super) fn stored_entry(stored: StoredEntry) -> io::Result<RaftEntry> {
 
 /// Entries that are ready to be appended to a log.
 pub(super) struct PreparedAppend {
-    pub(super) entries: SmallVec<[NewEntry; 1]>,
+    pub(super) entries: SmallVec<NewEntry, 1>,
     pub(super) records: u64,
     pub(super) bytes: u64,
     /// Whether the entries must be synced even with page-cache durability.

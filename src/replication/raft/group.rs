@@ -455,7 +455,6 @@ impl Group {
     /// Starts `task` on this group's shard, where it exchanges messages with the Raft core without
     /// waking a thread. The task must not block. The returned future completes or panics with the
     /// task, and cancels it when dropped.
-    #[must_use]
     pub fn run_on_shard(&self, task: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
         Box::pin(self.parts.scope.tasks.run(task))
     }

@@ -843,7 +843,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries: SmallVec<[RaftEntry; 1]> = entries.into_iter().collect();
+        let entries: SmallVec<RaftEntry, 1> = entries.into_iter().collect();
         if let Some(known) = self.direct.before_append(&entries)? {
             let done = self.report_flush(callback, None);
             self.flusher

@@ -75,7 +75,7 @@ impl Amqp {
             broker.context,
             Access::of_site(site),
             config,
-            StdRng::from_os_rng(),
+            rand::make_rng(),
         );
         Ok(Self::serve(service, listener, config))
     }

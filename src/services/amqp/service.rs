@@ -21,7 +21,7 @@ use ottla_queue::{QueueError, RecordSelector};
 use ottla_server::Context;
 use ottla_server::amqp::AmqpApi;
 use ottla_server::stop::ShutdownSignal;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use temporaries::Temporaries;
 pub(crate) use temporaries::TemporaryEntry;

@@ -291,9 +291,7 @@ fn echo(protocol: &mut Protocol, event: Event) {
 /// Feeds bytes to a new connection, and to one that has a session and a link of each kind.
 pub fn fuzz_frames(data: &[u8]) {
     let mut client = Client::new("fuzzer");
-    (0..3).for_each(|handle| {
-        client.attach(handle, Some("queue").filter(|_| handle > 0), handle == 2)
-    });
+    (0..3).for_each(|handle| client.attach(handle, (handle > 0).then_some("queue"), handle == 2));
     client.flow(2, 0, 10, false);
     for prefix in [&[][..], &client.output] {
         let mut protocol = Protocol::new("port".to_owned());

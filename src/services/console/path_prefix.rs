@@ -78,7 +78,7 @@ mod tests {
     fn parse(values: &[&str]) -> Option<PathPrefix> {
         let mut headers = HeaderMap::new();
         for value in values {
-            headers.append("x-forwarded-prefix", value.parse().unwrap());
+            headers.append("x-forwarded-prefix", value.as_bytes().try_into().unwrap());
         }
         PathPrefix::from_headers(&headers).ok()
     }

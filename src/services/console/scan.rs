@@ -157,7 +157,7 @@ impl Scan {
 
     /// Returns the fields in the filter that none of the scanned records has.
     pub(super) fn unseen_fields(&self) -> Vec<&str> {
-        let filter = Some(&self.options.filter.0).filter(|_| self.seen > 0);
+        let filter = (self.seen > 0).then_some(&self.options.filter.0);
         filter.map(RecordFilter::unseen_fields).unwrap_or_default()
     }
 

@@ -233,7 +233,7 @@ impl Worker<'_> {
         if self.task == Task::Topics {
             self.runtime.expect(self.task.name());
         }
-        for round in 0.. {
+        for round in 0..usize::MAX {
             let began = Instant::now();
             let outcome = timeout(ROUND_TIMEOUT, Box::pin(self.round(round))).await;
             let late = || Err(Error::unavailable("a round did not finish in time"));

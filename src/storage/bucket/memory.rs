@@ -13,7 +13,7 @@ use bytes::Bytes;
 use ottla_base::ids::BrokerId;
 use ottla_base::sync::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::sleep;
 
 use crate::object_store::{Listed, ObjectStore, PutMode, StoreError, StoreFuture};

@@ -283,7 +283,7 @@ enum FlushCoverage {
 }
 
 /// Appends that are waiting for a sync, each with the index of its last entry.
-type Waiting = SmallVec<[(RaftIndex, FlushCallback); 2]>;
+type Waiting = SmallVec<(RaftIndex, FlushCallback), 2>;
 
 #[derive(Default)]
 struct FlushQueue {
@@ -648,7 +648,7 @@ impl LogFlusher {
             if !queue.ended {
                 (queue.flushing, queue.awaited) = (false, false);
                 if !late.is_empty() {
-                    queue.pending.insert_many(0, late);
+                    queue.pending.splice(..0, late);
                 }
                 queue.running = queue.wanted || !queue.pending.is_empty();
                 return queue.running;

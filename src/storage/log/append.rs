@@ -44,7 +44,7 @@ const SMALL_GROWTH_BYTES: u64 = 4 << 10;
 const WRITE_MAX: usize = 256;
 
 /// Most appends have one entry.
-type Stamped = SmallVec<[StampedEntry; 1]>;
+type Stamped = SmallVec<StampedEntry, 1>;
 
 impl Log {
     /// Appends entries to the log. They are readable on return, but durable only after a flush. The

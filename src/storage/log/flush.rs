@@ -38,7 +38,7 @@ pub struct FlushPlan {
     pub(super) copy: Option<(Arc<Segment>, Vec<u8>)>,
     truncations: u64,
     /// The segments to sync, oldest first, each with the position up to which the flush covers it.
-    files: SmallVec<[(Arc<Segment>, u64); 1]>,
+    files: SmallVec<(Arc<Segment>, u64), 1>,
     names: u64,
     /// The directory to sync, if it contains new files.
     dir: Option<(Arc<dyn Disk>, String)>,

@@ -389,7 +389,7 @@ impl Segment {
         }
 
         let mut state = self.lock();
-        state.has_untimed = Some(found).filter(|_| state.sealed && state.end == end);
+        state.has_untimed = (state.sealed && state.end == end).then_some(found);
         Ok(found)
     }
 

@@ -171,8 +171,10 @@ def https_and_a_secret_work_without_an_admin_port(home: Path) -> None:
         push = collector.take()
         expect("path and secret", (push.path, push.headers["Authorization"]), ("/otlp?tenant=a", SECRET))
         expect("brokers", as_samples(push.decoded())["ottla_cluster_brokers", frozenset()], 1)
-        secret.write_text("Bearer new")
-        eventually("the new secret", lambda: collector.take().headers["Authorization"], "Bearer new", PATIENCE_SECONDS)
+        secret.write_bytes("Bearer néw".encode())
+        # The collector decodes headers as Latin-1.
+        new = secret.read_text("latin-1")
+        eventually("the new secret", lambda: collector.take().headers["Authorization"], new, PATIENCE_SECONDS)
 
 
 def failures_are_told_once_and_without_secrets(home: Path) -> None:

@@ -7,7 +7,7 @@ use ottla_protocol::api::ApiKey;
 use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::{FetchRequest, ProduceResponse};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::hostile::kit::{Broker, PATIENCE, frame, frame_start, produce_frame};
 use crate::support::client::api_versions;

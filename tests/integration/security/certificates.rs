@@ -11,7 +11,7 @@ use ottla_protocol::compression::Compression;
 use ottla_protocol::record::{BatchBuilder, NewRecord};
 use ottla_security::authority::IssuedCertificate;
 use ottla_security::{ADMIN, Security};
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::security::kit::{

@@ -214,5 +214,5 @@ impl<'a> Inspector<'a> {
 }
 
 pub(super) fn unfinished_jobs(partition: &QueuePartition) -> Option<i64> {
-    Some(partition.lag).filter(|_| !partition.error_code.is_error())
+    (!partition.error_code.is_error()).then_some(partition.lag)
 }

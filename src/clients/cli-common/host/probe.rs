@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use ottla_base::platform::{self, create_unnamed_file};
-use rand::RngCore as _;
+use rand::Rng as _;
 
 use super::units::in_units;
 use super::volume::Volume;

@@ -18,7 +18,7 @@ use ottla_log::cleaned::{CleanError, CleanOptions, CleanerPass};
 use ottla_log::disk::{BulkLane, Lane};
 use ottla_replica::{Replica, log_config};
 use ottla_state::broker_config::CLEANER_RATE;
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Duration, Instant, sleep_until};
 

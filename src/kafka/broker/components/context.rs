@@ -10,7 +10,7 @@ use ottla_server::Context;
 use ottla_server::formation::ClusterFormation;
 use ottla_state::group_config::Bounds;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::BrokerComponents;
 use crate::env::Env;

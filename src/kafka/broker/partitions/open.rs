@@ -35,7 +35,7 @@ use ottla_state::metadata::{
 use ottla_state::partition::PartitionState;
 use ottla_state::schemas::SchemaChange;
 use ottla_state::topic_config::Durability;
-use rand::Rng;
+use rand::RngExt;
 
 use super::assignment::AssignedPartition;
 use super::deleted_terms::restart_term;

@@ -25,7 +25,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::fetch::PartitionData;
 use ottla_protocol::value::Text;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 pub(super) use self::changes::{ChangeTracker, IdleConditions};

@@ -12,7 +12,7 @@ use ottla_state::access::Operation;
 use ottla_state::groups::{GroupResponse, Ticket};
 use ottla_state::metadata::CoordinatorKind;
 use ottla_state::tenants::Limit;
-use rand::Rng;
+use rand::RngExt;
 use uuid::Uuid;
 
 use crate::call::Call;

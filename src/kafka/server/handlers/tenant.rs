@@ -10,7 +10,7 @@ use ottla_protocol::value::Text;
 use ottla_state::access::{AccessChange, Operation};
 use ottla_state::metadata::{ClusterMetadata, Record};
 use ottla_state::tenants::{Limit, Tenant, TenantChange, TenantSettings};
-use rand::Rng;
+use rand::RngExt;
 
 use super::access::{check_name, invalid};
 use super::alter::{self, ApiError, change_failed, controller_error, denied};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_base::flaws::{Flaw, Flaws};
 use ottla_base::ids::{BrokerId, PartitionId, Term};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::tests::{NOT_VOTED, group, ms};
 use super::*;

@@ -7,6 +7,7 @@ use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, PartitionId};
 
 use super::detector::Liveness;
+use super::health::BrokerHealth;
 use super::leases::{Stand, Support};
 use super::messages::{
     AcceptedDelta, Ack, Beat, ClaimsDelta, Heartbeat, HeartbeatExtension, HeartbeatResponse,
@@ -41,9 +42,11 @@ impl Liveness {
             pace,
             wants_heartbeats,
             accepted_version,
-            health: Some(self.health)
-                .filter(|_| self.uses_health)
-                .unwrap_or_default(),
+            health: if self.uses_health {
+                self.health
+            } else {
+                BrokerHealth::default()
+            },
             is_link_poor,
             wants_claims,
             timing: self.timing,

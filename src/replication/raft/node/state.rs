@@ -11,7 +11,7 @@ use ottla_base::scope::PartitionScope;
 use ottla_base::sync::{Mutex, MutexGuard, ReadGuard, RwLock, order};
 use ottla_log::disk::Disk;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::Instant;

@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 #[derive(Default)]
 pub(super) struct WaitList {
     /// The wakers with their tickets, in the order of registration.
-    wakers: Mutex<SmallVec<[(u64, Waker); 2]>, order::Wakeup>,
+    wakers: Mutex<SmallVec<(u64, Waker), 2>, order::Wakeup>,
     /// The next ticket, and the first that has not been woken. Both change only under the lock.
     issued: AtomicU64,
     woken: AtomicU64,

@@ -123,7 +123,7 @@ fn has_window_of_beats(first: &[u8]) -> Option<bool> {
     if header[3] != SETTINGS || length > SETTINGS_MAX * SETTING_BYTES {
         return Some(false);
     }
-    let is_window = |setting: &[u8]| {
+    let is_window = |setting: &[u8; SETTING_BYTES]| {
         setting
             .strip_prefix(&INITIAL_WINDOW_SIZE)
             .is_some_and(|value| value == WINDOW_BYTES.to_be_bytes())
@@ -131,7 +131,9 @@ fn has_window_of_beats(first: &[u8]) -> Option<bool> {
     Some(
         settings
             .get(..length)?
-            .chunks_exact(SETTING_BYTES)
+            .as_chunks::<SETTING_BYTES>()
+            .0
+            .iter()
             .any(is_window),
     )
 }

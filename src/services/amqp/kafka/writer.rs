@@ -163,7 +163,7 @@ impl Caller {
                 Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER | ErrorCode::UNKNOWN_PRODUCER_ID)
             );
             if failed.is_uncertain || !is_forgotten || is_new {
-                *kept = Some(producer).filter(|_| !failed.is_uncertain && !is_forgotten);
+                *kept = (!failed.is_uncertain && !is_forgotten).then_some(producer);
                 return Err(failed);
             }
         }

@@ -21,7 +21,7 @@ const PARTITIONS_PER_INTERVAL: usize = 2_000;
 /// Runs until it is canceled.
 pub(super) async fn run(environment: &Environment, runtime: &LinkRuntime, link: &Link) {
     let mut client = None;
-    for round in 0.. {
+    for round in 0..usize::MAX {
         // The fetcher reports a source that fails.
         let polled = poll(environment, runtime, (link, &mut client), round).await;
         let partitions = polled.inspect_err(|_| client = None).unwrap_or(0);

@@ -164,7 +164,7 @@ async fn list(
             for group in response.groups {
                 let (name, state) = (group.group_id.to_string(), &*group.group_state);
                 let located = Located {
-                    coordinator: Some(broker).filter(|_| !all.contains_key(&name)),
+                    coordinator: (!all.contains_key(&name)).then_some(broker),
                     is_share_group: group.group_type.eq_ignore_ascii_case("share"),
                     has_members: (!state.is_empty() && !all.contains_key(&name))
                         .then(|| !["Empty", "Dead"].contains(&state)),
@@ -215,7 +215,7 @@ async fn find_coordinators(
             let coordinator = match code {
                 // Any broker's answer to OffsetFetch then names the missing permission.
                 ErrorCode::GROUP_AUTHORIZATION_FAILED => brokers.first().copied(),
-                _ => Some(node).filter(|_| !code.is_error()),
+                _ => (!code.is_error()).then_some(node),
             };
             (named.entry(name.to_owned()).or_default()).insert(coordinator);
         }

@@ -144,7 +144,7 @@ fn records<'a>(
         // A record that follows the batch's last offset has no offset for its row.
         let is_repeated = record.offset < offset;
         offset = record.offset + 1;
-        Some(record).filter(|_| !is_repeated)
+        (!is_repeated).then_some(record)
     })
 }
 

@@ -58,7 +58,7 @@ impl TailBudget {
 
     fn take(&self, bytes: usize) -> bool {
         let take = |free: usize| free.checked_sub(bytes);
-        self.free_bytes.fetch_update(Relaxed, Relaxed, take).is_ok()
+        self.free_bytes.try_update(Relaxed, Relaxed, take).is_ok()
     }
 }
 

@@ -25,7 +25,8 @@ impl OffsetSet {
 
     /// Iterates over the ranges, in ascending order.
     pub fn ranges(&self) -> impl Iterator<Item = Range<i64>> {
-        self.bounds.chunks_exact(2).map(|it| it[0]..it[1])
+        let (pairs, _) = self.bounds.as_chunks();
+        pairs.iter().map(|&[start, end]| start..end)
     }
 
     /// Returns the first range at or above `offset`.

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::liveness::{Ack, BEAT_EVERY, Beat, LEASE};
