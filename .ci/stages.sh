@@ -132,8 +132,8 @@ check_lanes() {
 
 # Spelling; a prebuilt binary from PyPI, seconds instead of minutes.
 typos() {
-  local home="${XDG_CACHE_HOME:-$HOME/.cache}/ottla-ci/typos-1.52.0"
-  [ -x "$home/bin/typos" ] || { python3 -m venv "$home" && "$home/bin/pip" install -q typos==1.52.0; }
+  local home="${XDG_CACHE_HOME:-$HOME/.cache}/ottla-ci/typos-1.54.1"
+  [ -x "$home/bin/typos" ] || { python3 -m venv "$home" && "$home/bin/pip" install -q typos==1.54.1; }
   "$home/bin/typos" --format brief
 }
 

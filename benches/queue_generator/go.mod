@@ -1,5 +1,5 @@
 module ottla/queue_generator
 
-go 1.26.0
+go 1.27
 
-require github.com/twmb/franz-go/pkg/kmsg v1.15.0
+require github.com/twmb/franz-go/pkg/kmsg v1.15.3

@@ -1,6 +1,6 @@
 """Lists the third-party crates that are linked into the binary, as a bill of materials and as license texts.
 
-When run as a script, it prints the license texts.
+When run as a script, it prints the license texts. The Containerfile does so with Debian's Python 3.11.
 """
 
 from __future__ import annotations

@@ -21,9 +21,11 @@ need() {
 # Installs requirements.txt into a virtual environment, and puts its `python` on the PATH.
 install_python() {
   local venv
-  venv=$cache/python-$(cksum <requirements.txt | cut -d ' ' -f 1)
+  need python3 "Install Python 3.14 or later."
+  python3 -c 'import sys; sys.exit(sys.version_info < (3, 14))' ||
+    fail "python3 is $(python3 --version). Install Python 3.14 or later."
+  venv=$cache/python-$({ python3 --version && cat requirements.txt; } | cksum | cut -d ' ' -f 1)
   if [ ! -e "$venv/complete" ]; then
-    need python3 "Install Python 3.11 or later."
     echo "Installing requirements.txt into $venv"
     python3 -m venv --clear "$venv"
     "$venv/bin/pip" install --quiet --disable-pip-version-check -r requirements.txt

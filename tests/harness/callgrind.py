@@ -11,12 +11,10 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from . import programs
 from .systems import System
 
-T = TypeVar("T")
 ATTEMPTS = 5
 SETTLE_SECONDS = 3
 ALLOCATORS = ("malloc", "calloc", "realloc", "mallocx", "rallocx", "posix_memalign")
@@ -29,14 +27,15 @@ def prefix(home: Path) -> tuple[str, ...]:
     # Valgrind runs one thread at a time. Without fair scheduling, a busy thread starves the heartbeats.
     options = ("--tool=callgrind", "--quiet", "--compress-strings=no", "--fair-sched=yes")
     source, wrapper = Path(__file__).with_name("hide_auxv.c"), home.resolve() / "hide_auxv"
-    programs.loud("cc", "-O2", "-o", str(wrapper), str(source))
+    programs.loud("cc", "-std=gnu23", "-O2", "-o", str(wrapper), str(source))
     return (str(wrapper), programs.apt("valgrind", "valgrind"), *options, *files)
 
 
 def slow_clock(home: Path, slowdown: int) -> tuple[str, ...]:
     """Returns the command prefix that slows a server's clock down, as callgrind does its code."""
     source, library = Path(__file__).with_name("slow_clock.c"), home.resolve() / "slow_clock.so"
-    programs.loud("cc", "-O2", "-shared", "-fPIC", f"-DSLOWDOWN={slowdown}", "-o", str(library), str(source), "-ldl")
+    options = ("-std=gnu23", "-O2", "-shared", "-fPIC", f"-DSLOWDOWN={slowdown}")
+    programs.loud("cc", *options, "-o", str(library), str(source), "-ldl")
     return ("env", f"LD_PRELOAD={library}")
 
 
@@ -98,7 +97,7 @@ def dump(system: System, home: Path, phase: str) -> list[tuple[float, Path]]:
     return dumps
 
 
-def measure(
+def measure[T](
     system: System, home: Path, idle_seconds: float, load: Callable[[], T], slowdown: int = 1
 ) -> tuple[T, list[Cost]]:
     """Runs a load on servers that have been warmed up. Returns its result, and its cost for each server."""
@@ -126,7 +125,7 @@ def keep_dumps(home: Path, destination: Path) -> None:
         shutil.copy(file, destination)
 
 
-def with_retries(attempt: Callable[[], T]) -> T:
+def with_retries[T](attempt: Callable[[], T]) -> T:
     # Callgrind stalls a broker while it translates code that runs for the first time, which can move leadership.
     for _ in range(ATTEMPTS - 1):
         try:

@@ -12,7 +12,8 @@ class HungSyncs:
     def __init__(self, home: Path) -> None:
         self.home = home.resolve()
         self.library = self.home / "hung_syncs.so"
-        subprocess.run(["cc", "-shared", "-fPIC", "-o", self.library, Path(__file__).with_suffix(".c")], check=True)
+        source = Path(__file__).with_suffix(".c")
+        subprocess.run(["cc", "-std=gnu23", "-shared", "-fPIC", "-o", self.library, source], check=True)
 
     def marker(self, broker: int) -> Path:
         return self.home / f"hung-{broker}"

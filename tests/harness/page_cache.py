@@ -10,7 +10,7 @@ from pathlib import Path
 
 from . import programs
 
-PROCESS_MADVISE, MADV_PAGEOUT = 440, 21
+PIDFD_OPEN, PROCESS_MADVISE, MADV_PAGEOUT = 434, 440, 21
 
 
 def evict(pid: int, files: list[Path]) -> None:
@@ -24,7 +24,10 @@ def evict(pid: int, files: list[Path]) -> None:
 
 def page_out(pid: int, names: set[str]) -> None:
     syscall = ctypes.CDLL(None, use_errno=True).syscall
-    process = os.pidfd_open(pid)
+    # A Python that was built with old kernel headers, such as conda-forge's, has no os.pidfd_open.
+    process = syscall(PIDFD_OPEN, pid, 0)
+    if process < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     try:
         for line in Path(f"/proc/{pid}/maps").read_text().splitlines():
             span, *_, name = line.split(maxsplit=5)

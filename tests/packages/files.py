@@ -16,7 +16,7 @@ from harness import programs
 from harness.brokers import ROOT, Ottla, free_port
 from harness.table import expect
 
-VALIDATORS = ("cyclonedx-python-lib[json-validation]==11.12.0", "kubernetes-validate==1.37.0")
+VALIDATORS = ("cyclonedx-python-lib[json-validation]==11.14.0", "kubernetes-validate==1.37.0")
 VALIDATE_BOM = """
 import sys
 from cyclonedx.schema import SchemaVersion

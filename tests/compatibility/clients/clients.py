@@ -179,7 +179,7 @@ CLIENTS = (
     python_client("confluent-kafka", Confluent, (RANGE, COOPERATIVE, CONSUMER)).transacting(V1),
     remote_client("librdkafka", lambda: [programs.librdkafka_old()], LIBRDKAFKA_WAYS, lacks=("delete records",)),
     python_client("kafka-python", KafkaPython, (RANGE, COOPERATIVE)),
-    java_client("java", "4.3.1", (RANGE, COOPERATIVE, CONSUMER)).transacting(V2, ONLY_V1_OFFERED),
+    java_client("java", "4.4.0", (RANGE, COOPERATIVE, CONSUMER)).transacting(V2, ONLY_V1_OFFERED),
     java_client("java-3.9", "3.9.2", (RANGE, COOPERATIVE)).transacting(V1),
     remote_client("franz-go", lambda: [str(programs.go_clients() / "franz")], FRANZ_WAYS).transacting(V2),
     remote_client("sarama", lambda: [str(programs.go_clients() / "sarama")], (RANGE, Way("sticky"))),

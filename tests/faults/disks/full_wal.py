@@ -48,7 +48,7 @@ def the_release_refuses_a_newer_cluster_version(context: Context) -> None:
 def cut_with_full_wal(context: Context, creator: Path | None, writer: Path | None) -> tuple[Ottla, list[bytes]]:
     """Returns the acknowledged values. `creator` decides the cluster version, and None is the build under test."""
     library, hold = context.home / "held_segments.so", context.home / "hold"
-    system("cc", "-shared", "-fPIC", "-o", str(library), str(Path(__file__).with_name("held_segments.c")))
+    system("cc", "-std=gnu23", "-shared", "-fPIC", "-o", str(library), str(Path(__file__).with_name("held_segments.c")))
     marker = context.draw.randbytes(16).hex().encode()
     values = [marker + context.draw.randbytes(erasure.WAL_VALUE_BYTES) for _ in range(PARTITIONS + FRAMES)]
     machine = Machine(context, durable=True, binary=creator)

@@ -22,7 +22,7 @@ def clients() -> dict[str, list[str]]:
     """The clients' programs. `java` uses transactions V2, and the others use V1."""
     java = ["java", "-Xmx256m", *programs.QUICK_JVM, "-cp"]
     return {
-        "java": [*java, programs.java_client("4.3.1"), "ottla.ClientTest"],
+        "java": [*java, programs.java_client("4.4.0"), "ottla.ClientTest"],
         "java-3.9": [*java, programs.java_client("3.9.2"), "ottla.ClientTest"],
         "librdkafka": [programs.python(), str(programs.TESTS / "compatibility/clients/confluent_client.py")],
     }

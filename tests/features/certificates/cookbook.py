@@ -121,7 +121,6 @@ class Recipe:
 def prepare(home: Path) -> Path:
     """Install the tools, and generate the two RSA keys that recipes share, because each takes a while."""
     programs.apt("golang-cfssl", "cfssl")
-    programs.apt("default-jdk-headless", "keytool")
     for key in ("ca.key", "tls.key"):
         subprocess.run([programs.apt("openssl", "openssl"), "genrsa", "-out", home / key, "2048"], check=True)
     return home

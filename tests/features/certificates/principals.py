@@ -16,9 +16,7 @@ from node import Node, listener
 from peers import exchange
 from pki import BMP, IA5, NUMERIC, PRINTABLE, T61, UNIVERSAL, Certificate, Files, attribute, name
 
-KAFKA_VERSION = "4.3.1"
-JDK = "openjdk=25.0.2"
-"""Pinned, because older JDKs (17.0.15, for example) garble BMPString and T61String values by decoding them as UTF-8."""
+KAFKA_VERSION = "4.4.0"
 
 
 def common_name(value: str, tag: int = pki.UTF8) -> bytes:
@@ -100,8 +98,7 @@ Names = Mapping[tuple[str, bytes], str | None]
 def kafka_names(pairs: list[tuple[str, Certificate]]) -> Names:
     """Kafka's principal name by rules and subject; None if no rule matches."""
     source = Path(__file__).with_name("PrincipalOracle.java")
-    java = programs.conda(JDK) / "bin" / "java"
-    command = [java, "-XX:TieredStopAtLevel=1", "-cp", programs.java_client(KAFKA_VERSION), source]
+    command = ["java", "-XX:TieredStopAtLevel=1", "-cp", programs.java_client(KAFKA_VERSION), source]
     lines = "".join(f"{rules.encode().hex()} {certificate.encoded.hex()}\n" for rules, certificate in pairs)
     output = subprocess.run(command, input=lines, stdout=subprocess.PIPE, text=True, check=True).stdout
     names = (None if line == "-" else bytes.fromhex(line).decode() for line in output.splitlines())

@@ -17,7 +17,7 @@ from harness import programs
 from harness.brokers import Kafka, Ottla, free_port, ottla_binary
 
 KAFKA_VERSION = "4.4.0"
-SOURCE_VERSIONS = {"2.8": "2.8.2", "3.9": "3.9.1", "4.4": KAFKA_VERSION}
+SOURCE_VERSIONS = {"2.8": "2.8.2", "3.9": "3.9.2", "4.4": KAFKA_VERSION}
 GUIDE = programs.TESTS.parent / "docs" / "guides" / "migrate-from-kafka.md"
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule"
 SECONDS = 120

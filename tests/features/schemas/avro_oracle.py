@@ -1,7 +1,8 @@
-"""Compares the registry with Avro 1.12.1 for Java on generated pairs of schemas.
+"""Compares the registry with Avro 1.12.2 for Java on generated pairs of schemas.
 
 Both must accept the same schemas, print the same canonical text and give the same verdict. If a pair is compatible,
 Java must also read random records of the writer with the reader's schema, except in the cases of `known_exception`.
+The one intended difference is `WrappedName`.
 """
 
 from __future__ import annotations
@@ -201,6 +202,18 @@ class Generator:
             chosen.name = self.fresh("f")
 
 
+class WrappedName(dict):
+    """A reference spelled {"type": NAME}. Java rejects it, but Avro 1.12.1 and the registry read it as the name."""
+
+
+def unwrapped(tree: Any) -> Any:
+    if isinstance(tree, WrappedName):
+        return tree["type"]
+    if isinstance(tree, dict):
+        return {key: unwrapped(it) for key, it in tree.items()}
+    return [unwrapped(it) for it in tree] if isinstance(tree, list) else tree
+
+
 class Renderer:
     """Writes a type as JSON, in one of the many ways to spell it."""
 
@@ -220,7 +233,7 @@ class Renderer:
         is_short = self.rng.random() < 0.7
         if it in self.defined:
             name = it.name if it.namespace == namespace and is_short else it.label
-            return name if self.rng.random() < 0.9 else {"type": name}
+            return name if self.rng.random() < 0.9 else WrappedName(type=name)
         if it.kind in PRIMITIVES and not it.attributes and is_short:
             return it.kind
 
@@ -273,6 +286,7 @@ class Renderer:
 class Schema:
     root: Type
     text: str
+    java_text: str
     # Whether a member was replaced or removed, to compare the parsers on bad input.
     is_damaged: bool
     # Whether the default of a union is a value of another branch than the first.
@@ -289,8 +303,9 @@ def render(root: Type, rng: random.Random) -> Schema:
             del victim[rng.choice(list(victim))]
         else:
             victim[rng.choice([*victim, *JUNK_KEYS])] = rng.choice(JUNK)
-    text = json.dumps(tree, ensure_ascii=rng.random() < 0.5, indent=rng.choice([None, None, 1]))
-    return Schema(root, re.sub(r'"#([^"]*)"', r"\1", text), is_damaged, renderer.has_later_default)
+    style = {"ensure_ascii": rng.random() < 0.5, "indent": rng.choice([None, None, 1])}
+    text, java_text = (re.sub(r'"#([^"]*)"', r"\1", json.dumps(it, **style)) for it in (tree, unwrapped(tree)))
+    return Schema(root, text, java_text, is_damaged, renderer.has_later_default)
 
 
 @dataclass
@@ -329,7 +344,9 @@ def class_path() -> str:
 def ask_java(pairs: list[Pair]) -> list[dict[str, Any]]:
     command = ["java", *programs.QUICK_JVM, "-cp", class_path(), "AvroOracle"]
     # A damaged schema may have no values, such as an enum without symbols.
-    requests = [[*it.texts, not (it.reader.is_damaged or it.writer.is_damaged)] for it in pairs]
+    requests = [
+        [it.reader.java_text, it.writer.java_text, not (it.reader.is_damaged or it.writer.is_damaged)] for it in pairs
+    ]
     lines = "".join(json.dumps(request) + "\n" for request in requests)
     output = subprocess.run(command, input=lines.encode(), stdout=subprocess.PIPE, check=True).stdout
     return [json.loads(line) for line in output.splitlines()]
@@ -365,9 +382,9 @@ def known_exception(pair: Pair, error: str) -> str | None:
     # The parser accepts a default of any branch, but the reader takes the first record, enum, array or map.
     if pair.reader.has_later_default and not is_mismatch:
         return "default of a later union branch"
-    # A bug in the fast reader, which is the default in 1.12.1.
-    if "Not an array: [" in error:
-        return "array as a union's default"
+    # The reader checks a collection's length against the size of its own items, which a promotion makes larger.
+    if "Collection claims" in error:
+        return "collection of promoted items"
     return None
 
 

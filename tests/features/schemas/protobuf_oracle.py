@@ -20,7 +20,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from pathlib import Path
 
-REQUIREMENTS = ["grpcio-tools==1.86.0", "protobuf==7.37.1"]
+REQUIREMENTS = ["grpcio-tools==1.86.1", "protobuf==7.37.1"]
 
 KNOWN_LOSSES = {
     "narrowed": "an integer is truncated, changes its sign, or becomes a boolean",

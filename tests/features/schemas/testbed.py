@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
 from harness.cluster import Cluster
@@ -22,11 +22,10 @@ from harness.table import eventually, expect
 from harness.wire import LATEST
 from rest import PATIENCE_SECONDS, Rest
 
-T = TypeVar("T")
 wait_for = functools.partial(eventually, seconds=PATIENCE_SECONDS)
 
 
-def concurrently(run: Callable[[Any], T], items: Iterable[Any]) -> list[T]:
+def concurrently[T](run: Callable[[Any], T], items: Iterable[Any]) -> list[T]:
     with ThreadPoolExecutor(16) as pool:
         return list(pool.map(run, items))
 

@@ -93,7 +93,7 @@ class DuckDB:
         )
 
     def query(self, sql: str) -> list[Row]:
-        return plain(self.connection.execute(sql).to_arrow_table())
+        return plain(self.connection.sql(sql).to_arrow_table())
 
     def read(self, location: str, where: str = "true") -> list[Row]:
         return self.query(f"SELECT * FROM iceberg_scan('{location}') WHERE {where}")
@@ -118,6 +118,8 @@ class Spark:
             "sql.extensions": "org.apache.iceberg.spark.extensions.IcebergSparkSessionExtensions",
         }
         command = ["java", "-Xmx2g", *(programs.QUICK_JVM if is_quick else ())]
+        # Iceberg's Arrow reader needs Netty to use sun.misc.Unsafe, which Netty does only if it is allowed explicitly.
+        command += ["--sun-misc-unsafe-memory-access=allow", "--enable-native-access=ALL-UNNAMED"]
         command += [f"--add-opens=java.base/{it}=ALL-UNNAMED" for it in OPENED]
         command += [f"-Dspark.{key}={value}" for key, value in settings.items()]
         with open(self.home / "log", "w") as log:

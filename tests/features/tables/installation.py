@@ -7,14 +7,15 @@ from pathlib import Path
 from harness import programs, stores
 
 HERE = Path(__file__).resolve().parent
-DUCKDB = "1.5.5"
+DUCKDB = "2.0.0"
+"""The latest version whose extensions are on PyPI."""
 DUCKDB_EXTENSIONS = ("avro", "httpfs", "iceberg")
 """DuckDB checks its own signature on each of them."""
 PACKAGES = (
     "pyiceberg==0.12.0",
     "pyarrow==27.0.0",
     "fastavro==1.16.0",
-    "grpcio-tools==1.86.0",
+    "grpcio-tools==1.86.1",
     "protobuf==7.37.1",
     f"duckdb=={DUCKDB}",
     *(f"duckdb-extension-{it}=={DUCKDB}" for it in DUCKDB_EXTENSIONS),

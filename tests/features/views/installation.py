@@ -14,7 +14,7 @@ PYTHON_PACKAGES = ("confluent-kafka[avro,json,protobuf]", "protobuf==7.37.1")
 
 def java() -> list[str]:
     options = ["-Xmx256m", *programs.QUICK_JVM, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
-    return ["java", *options, "-cp", programs.java_client("4.3.1"), str(HERE / "ViewReader.java")]
+    return ["java", *options, "-cp", programs.java_client("4.4.0"), str(HERE / "ViewReader.java")]
 
 
 READERS: dict[str, Callable[[], list[str]]] = {

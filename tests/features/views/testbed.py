@@ -15,7 +15,7 @@ import urllib.request
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, closing
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 from harness.archives import FAST
@@ -28,7 +28,6 @@ from harness.wire import LATEST, LEADERLESS, Wire, batches
 
 from .sasl import SaslRoutes, cli_flags
 
-T = TypeVar("T")
 PATIENCE_SECONDS = 180.0
 EU = "@header.region=eu"
 wait_for = functools.partial(eventually, seconds=PATIENCE_SECONDS)
@@ -58,7 +57,7 @@ def expect_in(text: str, *parts: str) -> None:
             raise AssertionError(f"{part!r} is not in {text!r}")
 
 
-def expect_same(what: str, got: list[T], wanted: list[T]) -> None:
+def expect_same[T](what: str, got: list[T], wanted: list[T]) -> None:
     """Shows the first difference."""
     for number, pair in enumerate(itertools.zip_longest(got, wanted)):
         expect(f"{what}, item {number} of {len(got)} ({len(wanted)} wanted)", *pair)
@@ -247,7 +246,7 @@ class Testbed:
         )
         return User(self, "ann", name)
 
-    def once(self, make: Callable[[Testbed], T]) -> T:
+    def once[T](self, make: Callable[[Testbed], T]) -> T:
         """Returns a fixture that several scenarios share."""
         with self.lock:
             if make not in self.made:

@@ -30,7 +30,7 @@ def install() -> str:
         if not has_sasl_plugin():
             raise FileNotFoundError(f"the package {SASL_PACKAGE} brought no GSSAPI plugin")
 
-    client = programs.java_client("4.3.1")
+    client = programs.java_client("4.4.0")
     build = programs.CACHE / f"identity-{programs.digest(SOURCES)}-{programs.digest(SOURCES.parent.parent / 'java')}"
     with programs.locked("identity"):
         if not build.exists():

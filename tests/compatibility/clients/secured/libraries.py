@@ -52,7 +52,7 @@ def java_command(classpath: str, mode: str) -> list[str]:
 LIBRARIES = (
     Library(
         "java",
-        lambda: RemotePair(java_command(programs.java_client("4.3.1"), "pairs"), Login.java),
+        lambda: RemotePair(java_command(programs.java_client("4.4.0"), "pairs"), Login.java),
         "SaslAuthenticationException: Authentication failed",
         "TopicAuthorizationException",
         "GroupAuthorizationException",

@@ -35,7 +35,7 @@ QUOTAS = {
 
 
 def install() -> list[str]:
-    classes = programs.java_client("4.3.1").partition(":")[0]
+    classes = programs.java_client("4.4.0").partition(":")[0]
     return java_command(f"{classes}:{programs.kafka_tools()}", "tools")
 
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from actors import Actors
 from confluent_kafka import Consumer as PlainConsumer
@@ -27,7 +27,6 @@ from harness.wire import LATEST
 
 from .consumers import PATIENCE_SECONDS, Consumer
 
-T = TypeVar("T")
 DEFAULTS = {"share.auto.offset.reset": "earliest", "share.record.lock.duration.ms": 60_000}
 """With the longest lock, no lock expires unless a scenario asks for it."""
 NO_RETRY = {"share.retry.backoff.ms": 300_000}
@@ -47,7 +46,7 @@ def wait_for(what: str, get: Callable[[], object], wanted: object) -> None:
     expect(what, got, wanted)
 
 
-def concurrently(run: Callable[[Consumer], T], consumers: list[Consumer]) -> list[T]:
+def concurrently[T](run: Callable[[Consumer], T], consumers: list[Consumer]) -> list[T]:
     with ThreadPoolExecutor(len(consumers)) as pool:
         return list(pool.map(run, consumers))
 

@@ -38,8 +38,8 @@ def amqp(page: Page) -> None:
     line = re.compile(r"AMQP 1\.0 and JMS: (\S+) \(also on the other brokers, such as \S+\)")
     written, actual = (line.search(it)[1] for it in (page.text("text"), (page.home / "background.log").read_text()))
     page.places[written] = actual
-    for source in page.blocks("java"):
-        page.write(re.search(r"public class (\w+)", source)[1] + ".java", source)
+    for name, source in zip(("Send.java", "Receive.java"), page.blocks("java"), strict=True):
+        page.write(name, source)
 
     # The cached jars of the test project take the place of the page's download.
     project = jms_installation.HERE / "jms"

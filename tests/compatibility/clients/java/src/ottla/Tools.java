@@ -8,7 +8,6 @@ final class Tools implements Calls {
     private final ByteArrayOutputStream printed = new ByteArrayOutputStream();
 
     Tools() {
-        // Only once: Scala keeps the first stream that it sees.
         System.setOut(new PrintStream(printed, true));
         // A tool that fails prints why, and ends the JVM.
         Runtime.getRuntime().addShutdownHook(new Thread(() -> System.err.print(printed)));
