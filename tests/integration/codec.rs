@@ -328,10 +328,9 @@ fn assert_written<M: Message>(version: i16, message: &M, hex: &str) {
     assert_eq!(decode_body::<M>(bytes, version).as_ref(), Ok(message));
 }
 
-/// The bytes are from kafka-clients 4.3.1. `codec_oracle` lists these versions, which it cannot
-/// check.
+/// The bytes are from kafka-clients 4.3.1.
 #[test]
-fn versions_newer_than_the_oracle_match_the_kafka_encoding() {
+fn recent_versions_match_the_kafka_encoding() {
     let topic_id = TopicId([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16]);
     offsets_by_id(topic_id);
     let partition = list_offsets::ListOffsetsPartition {
@@ -496,7 +495,7 @@ fn fields_added_in_kafka_4_4_match_the_kafka_encoding() {
 /// The bytes are from kafka-clients 4.4.0. The other messages of these versions have the fields of
 /// the version before.
 #[test]
-fn share_group_fields_newer_than_the_oracle_match_the_kafka_encoding() {
+fn recent_share_group_fields_match_the_kafka_encoding() {
     use describe_share_group_offsets::{
         DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,
         DescribeShareGroupOffsetsResponseTopic,

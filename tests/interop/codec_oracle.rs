@@ -1,4 +1,4 @@
-//! Compares our codec with the crate `kafka-protocol`, for every API and version that both know.
+//! Compares our codec with the crate `kafka-protocol`, for every API and version.
 
 use std::collections::BTreeMap;
 
@@ -16,53 +16,10 @@ use ottla_protocol::wire::Message;
 use crate::codec::debug::{Value, parse};
 use crate::codec::generator::{body, generate};
 
-/// The versions that the crate does not know: it has the definitions of Kafka 4.1.
-/// `tests/integration/codec.rs` checks them against Kafka's own bytes.
-const NEWER: [(&str, i16); 20] = [
-    ("ListOffsetsRequest", 11),
-    ("ListOffsetsResponse", 11),
-    ("OffsetCommitRequest", 10),
-    ("OffsetFetchRequest", 10),
-    ("DescribeLogDirsRequest", 5),
-    ("DescribeLogDirsResponse", 5),
-    ("ApiVersionsRequest", 5),
-    ("ApiVersionsResponse", 5),
-    ("DeleteGroupsRequest", 3),
-    ("DeleteGroupsResponse", 3),
-    ("WriteTxnMarkersRequest", 2),
-    ("WriteTxnMarkersResponse", 2),
-    ("TxnOffsetCommitRequest", 6),
-    ("TxnOffsetCommitResponse", 6),
-    ("ShareFetchRequest", 2),
-    ("ShareFetchResponse", 2),
-    ("ShareAcknowledgeRequest", 2),
-    ("ShareAcknowledgeResponse", 2),
-    ("DescribeShareGroupOffsetsRequest", 1),
-    ("DescribeShareGroupOffsetsResponse", 1),
-];
-
-/// The APIs that the crate lacks. `tests/integration/beside_kafka` has exchanged them with Kafka.
-const NEWER_APIS: [ApiKey; 3] = [
-    ApiKey::StreamsGroupHeartbeat,
-    ApiKey::StreamsGroupDescribe,
-    ApiKey::StreamsGroupTopologyDescriptionUpdate,
-];
-
-fn agree<
-    M: Message,
-    T: kafka_protocol::protocol::Message + Encodable + Decodable + std::fmt::Debug,
->() {
-    let is_known = |version: &i16| (T::VERSIONS.min..=T::VERSIONS.max).contains(version);
-    let (known, newer): (Vec<i16>, Vec<i16>) = M::API.spec().versions.clone().partition(is_known);
-    let listed: Vec<i16> = NEWER
-        .iter()
-        .filter(|(name, _)| *name == M::NAME)
-        .map(|(_, version)| *version)
-        .collect();
-    assert_eq!(newer, listed, "{}", M::NAME);
-    known.iter().for_each(|version| {
-        (0..60).for_each(|seed| agree_on::<M, T>(&generate(seed, *version), *version))
-    });
+fn agree<M: Message, T: Encodable + Decodable + std::fmt::Debug>() {
+    for version in M::API.spec().versions.clone() {
+        (0..60).for_each(|seed| agree_on::<M, T>(&generate(seed, version), version));
+    }
 }
 
 fn agree_on<M: Message, T: Encodable + Decodable + std::fmt::Debug>(message: &M, version: i16) {
@@ -219,6 +176,22 @@ fn consumer_protocol_group_messages_match_the_oracle() {
 }
 
 #[test]
+fn streams_group_messages_match_the_oracle() {
+    agree::<ours::StreamsGroupHeartbeatRequest, theirs::StreamsGroupHeartbeatRequest>();
+    agree::<ours::StreamsGroupHeartbeatResponse, theirs::StreamsGroupHeartbeatResponse>();
+    agree::<ours::StreamsGroupDescribeRequest, theirs::StreamsGroupDescribeRequest>();
+    agree::<ours::StreamsGroupDescribeResponse, theirs::StreamsGroupDescribeResponse>();
+    agree::<
+        ours::StreamsGroupTopologyDescriptionUpdateRequest,
+        theirs::StreamsGroupTopologyDescriptionUpdateRequest,
+    >();
+    agree::<
+        ours::StreamsGroupTopologyDescriptionUpdateResponse,
+        theirs::StreamsGroupTopologyDescriptionUpdateResponse,
+    >();
+}
+
+#[test]
 fn share_group_messages_match_the_oracle() {
     agree::<ours::ShareGroupHeartbeatRequest, theirs::ShareGroupHeartbeatRequest>();
     agree::<ours::ShareGroupHeartbeatResponse, theirs::ShareGroupHeartbeatResponse>();
@@ -326,8 +299,7 @@ fn unknown_tags_are_skipped_at_every_nesting_level() {
 
 #[test]
 fn request_headers_match_the_oracle() {
-    let is_known = |api: &&ApiKey| !api.is_extension() && !NEWER_APIS.contains(api);
-    for api in ApiKey::ALL.iter().filter(is_known) {
+    for api in ApiKey::ALL.iter().filter(|api| !api.is_extension()) {
         for version in api.spec().versions.clone() {
             for client_id in [None, Some("me")] {
                 let header = RequestHeader {
