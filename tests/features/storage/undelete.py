@@ -82,8 +82,9 @@ def lost_after_undelete(case: Case) -> None:
         ottla(old.bootstrap, *UNDELETE, topic)
 
     def pending_bytes() -> int:
-        # This backs up the metadata, but not the copies.
-        ottla(old.bootstrap, "cluster", "backup", "--topic", "other")
+        # This backs up the metadata, but not the copies. The deleted topic's offsets are removed in the background.
+        for topic in ("other", "__consumer_offsets"):
+            ottla(old.bootstrap, "cluster", "backup", "--topic", topic)
         return storage_status(old.bootstrap)["pending_bytes"]
 
     eventually("pending bytes", pending_bytes, 0, PATIENCE_SECONDS)
