@@ -19,6 +19,8 @@ ATTEMPTS = 5
 SETTLE_SECONDS = 3
 ALLOCATORS = ("malloc", "calloc", "realloc", "mallocx", "rallocx", "posix_memalign")
 JEMALLOC_PREFIX = "_rjem_"
+CLOSURES = r"(::\{\{closure}}|::\{closure#\d+})*"
+"""Follows the name of an async function, in Rust's legacy and v0 symbols."""
 
 
 def prefix(home: Path) -> tuple[str, ...]:
@@ -81,7 +83,7 @@ class Cost:
 
     def inclusive(self, functions: str) -> float:
         """Returns the instructions in and below the matching functions, which must not call each other."""
-        pattern = rf"({functions})(::\{{\{{closure}}}})*$"
+        pattern = rf"({functions}){CLOSURES}$"
         return self.net(lambda it: sum(count for name, count in it.inclusive.items() if re.search(pattern, name)))
 
 
