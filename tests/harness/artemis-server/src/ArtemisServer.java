@@ -48,6 +48,11 @@ public final class ArtemisServer {
         if (!server.isActive() || !server.getRemotingService().getAcceptor("amqp").isStarted()) {
             System.exit(1);
         }
+        // Without its native library, Artemis switches to NIO, and a benchmark would name the wrong journal.
+        if (server.getConfiguration().getJournalType() != JournalType.valueOf(args[2])) {
+            System.err.println(args[2] + " needs libaio, and libartemis-native on java.library.path");
+            System.exit(1);
+        }
         output.println("ready");
         System.in.transferTo(OutputStream.nullOutputStream());
         broker.stop();
