@@ -10,7 +10,7 @@ import gzip
 import socket
 import struct
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from .login import Login, trusting
@@ -221,12 +221,16 @@ class Wire:
         with contextlib.suppress(OSError):
             self.socket.close()
 
-    def request(self, api: int, version: int, body: bytes, answered: bool = True, tagged: bool = False) -> Reader:
-        """With `tagged`, in a version whose header has tagged fields."""
+    def request(
+        self, api: int, version: int, body: bytes, answered: bool = True, tagged: bool = False, rest: Sequence[bytes] = ()
+    ) -> Reader:
+        """With `tagged`, in a version whose header has tagged fields. `rest` continues the body, and is not copied."""
         self.correlation += 1
         head = struct.pack(">hhi", api, version, self.correlation) + string("ottla-tests")
         frame = head + (b"\0" if tagged else b"") + body
-        self.socket.sendall(struct.pack(">i", len(frame)) + frame)
+        self.socket.sendall(struct.pack(">i", len(frame) + sum(map(len, rest))) + frame)
+        for part in rest:
+            self.socket.sendall(part)
         if not answered:
             return Reader(b"")
         answer = Reader(self.exactly(struct.unpack(">i", self.exactly(4))[0]))
@@ -343,10 +347,11 @@ class Wire:
             found[partition] = code, end
         return found
 
-    def produce(self, topic: str, partition: int, batch: bytes, acks: int = -1) -> tuple[int, int]:
-        """Write one batch: (error code, base offset)."""
+    def produce(self, topic: str, partition: int, batch: bytes, acks: int = -1, copies: int = 1) -> tuple[int, int]:
+        """Write one batch, or several copies of it in one request: (error code, base offset)."""
         head = struct.pack(">hhii", -1, acks, 30_000, 1) + string(topic)
-        answer = self.request(PRODUCE, 3, head + struct.pack(">iii", 1, partition, len(batch)) + batch, acks != 0)
+        body = head + struct.pack(">iii", 1, partition, copies * len(batch)) + batch
+        answer = self.request(PRODUCE, 3, body, acks != 0, rest=[batch] * (copies - 1))
         if acks == 0:
             return 0, -1
         answer.number("i")
