@@ -329,7 +329,22 @@ fn a_broker_with_a_wrong_prefix_writes_nothing_and_deletes_no_local_records() {
 }
 
 async fn idle(world: World) {
-    let _running = fill(&world, 3, EVICTED).await;
+    let (mut client, _monitor) = fill(&world, 3, EVICTED).await;
+    // A new leader verifies the archive at a random time, unless an upload makes it do so at once.
+    let is_preferred = || {
+        world.leader(TIERED).is_some_and(|(broker, replica)| {
+            let running = world.cluster().brokers[broker].running();
+            let preferred = running.expect("it leads").controller.read(|it| {
+                let first = it.replicas(replica.id())?.first()?;
+                Some(first.broker)
+            });
+            preferred == Some(broker_id(broker))
+        })
+    };
+    world.until("leader-not-returned", &is_preferred).await;
+    write(&mut client, 1).await;
+    check_uploads(&mut client).await;
+
     sleep(ms(16_000)).await;
     let requests = world.plan.store.requests();
     for _ in 0..150 {
