@@ -141,6 +141,9 @@ pub async fn scenario(world: World) {
     let have_converged = || replicas::compare(world.cluster()).is_ok();
     let violation = "replica-divergence: the replicas stay different";
     world.until(violation, &have_converged).await;
+    if let Err(difference) = replicas::compare(world.cluster()) {
+        world.violated(format!("replica-divergence: {difference}"));
+    }
 }
 
 /// Waits until the heads list all records, and [`TIERED`] has deleted local files.
