@@ -19,6 +19,8 @@ use crate::draw;
 /// Reassignments alternate between all brokers and all but one, so that two replicas always have
 /// the complete log.
 const REPLICAS_MIN: usize = BROKERS - 1;
+/// Outlasts the timeout of a request that the last fault has held back.
+const LATE_REQUEST_WAIT: Duration = Duration::from_secs(2);
 
 impl ClientContext {
     /// Reassigns replicas until the fault schedule is over.
@@ -42,10 +44,13 @@ impl ClientContext {
                 self.reassign(partition, None, &mut turn).await;
                 self.evidence.lock().called_off += 1;
             }
-            // A cancellation request that timed out may have arrived late and canceled the last
-            // reassignment.
-            if is_over && self.replicas(partition, &mut turn).await == BROKERS {
-                return;
+            if is_over {
+                // A request that got no response may still replace or cancel the last reassignment.
+                tokio::time::sleep(LATE_REQUEST_WAIT).await;
+                self.has_moved(partition, None, &mut turn).await;
+                if self.replicas(partition, &mut turn).await == BROKERS {
+                    return;
+                }
             }
             tokio::time::sleep(Duration::from_millis(draw(&mut turn, 400))).await;
         }
