@@ -330,7 +330,7 @@ fn a_broker_with_a_wrong_prefix_writes_nothing_and_deletes_no_local_records() {
 
 async fn idle(world: World) {
     let (mut client, _monitor) = fill(&world, 3, EVICTED).await;
-    // A new leader verifies the archive at a random time, unless an upload makes it do so at once.
+    // A new leader verifies the archive at a random time, or else soon after its first upload.
     let is_preferred = || {
         world.leader(TIERED).is_some_and(|(broker, replica)| {
             let running = world.cluster().brokers[broker].running();
