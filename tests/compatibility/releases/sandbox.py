@@ -12,6 +12,7 @@ from typing import Self
 from harness.archives import FAST
 from harness.brokers import Ottla, free_port
 from harness.stores import Directory
+from harness.table import eventually
 
 FIELDS = [{"name": "id", "type": "long"}, {"name": "item", "type": ["null", "string"]}]
 FILES = {
@@ -74,7 +75,10 @@ class Sandbox:
         self.directory.cleanup()
 
     def run(self, command: str, binary: Path | None = None) -> subprocess.CompletedProcess[str]:
-        """`< FILE` at the end of the command names its input."""
+        """`< FILE` at the end of the command names its input. `until` before it repeats it until it succeeds."""
+        if command.startswith("until "):
+            command = command.removeprefix("until ")
+            eventually(f"the exit code of `{command}`", lambda: self.run(command, binary).returncode, 0, 60)
         line, _, file = command.partition(" < ")
         if self.source:
             line = line.replace("$source", self.source.bootstrap)
