@@ -15,6 +15,7 @@ exec {ci_output}>&1
 stage() {
   check_lanes
   local shown="${*:2}" evidence=$stage_dir/running/$1 watchdog code=0
+  shown=${shown#keep_output }
   printf '\n== %s: %s\n' "$1" "${shown#eval }"
   mkdir -p "$evidence"
   [ -z "$lane_output" ] || ln -s "$lane_output" "$evidence/output"

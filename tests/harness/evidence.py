@@ -268,7 +268,11 @@ def report() -> None:
         print(blocks.pop(0))
     if blocks:
         print(f"-- {len(blocks)} more descriptions of brokers are omitted")
-    print(describe_failed_test(read(DIRECTORY / "output")), end="")
+    # Last, because CI may keep only the end of the report.
+    if failed_test := describe_failed_test(read(DIRECTORY / "output")):
+        print(failed_test, end="")
+    elif not tree and (output := tail(DIRECTORY / "output")):
+        print(block("the end of the stage's output", [], output).rstrip("\n"))
 
 
 if __name__ == "__main__":
