@@ -414,6 +414,9 @@ pub struct EndReply {
     /// For those of `offsets_of` that are open on this broker.
     #[prost(message, repeated, tag = "5")]
     pub offsets: ::prost::alloc::vec::Vec<PartitionOffsets>,
+    /// The voter sets of the log's last membership, and of the committed one. None if they are unknown.
+    #[prost(message, repeated, tag = "6")]
+    pub voters: ::prost::alloc::vec::Vec<controller_log::Voters>,
 }
 /// The offsets that consumers can read.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

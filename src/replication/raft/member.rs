@@ -1,5 +1,6 @@
 //! The handle through which peers reach a Raft group's replica on this broker.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -141,6 +142,17 @@ impl ReplicaHandle for GroupMember {
         self.log.state().last.map(|it| it.index) < Some(acknowledged)
             && !self.flusher.is_page_cache()
             && stored_term(&self.journal, self.log.id()).is_ok_and(|voted| voted <= Some(term))
+    }
+
+    fn possible_voters(&self) -> Vec<BTreeSet<ReplicaId>> {
+        if !self.standing().alive {
+            return Vec::new();
+        }
+        self.core.metrics(|metrics| {
+            let committed = metrics.committed_membership_config.membership();
+            let last = metrics.membership_config.membership();
+            [&committed.get_joint_config()[..], last.get_joint_config()].concat()
+        })
     }
 
     fn deleted_upto(&self) -> Offset {

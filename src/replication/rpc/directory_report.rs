@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use ottla_base::ids::{BrokerId, Incarnation, LogId, RaftIndex, ReplicaId, Term};
 use ottla_log::witness::{DirectoryVersion, Lineage};
-use ottla_raft::transport::proto::{self, controller_log, directory_report};
+use ottla_raft::transport::proto::{self, directory_report};
+use ottla_raft::transport::wire::{put_voters, voters};
 use ottla_state::metadata::Arrival;
 
 /// How far a broker has got with its startup.
@@ -111,36 +112,24 @@ impl DirectoryReport {
 
 impl ControllerLog {
     fn to_wire(&self) -> proto::ControllerLog {
-        let replica = |it: &ReplicaId| controller_log::Replica {
-            broker: it.broker.0,
-            incarnation: it.incarnation.0,
-        };
-        let voters = self.voters.iter().map(|set| controller_log::Voters {
-            replicas: set.iter().map(replica).collect(),
-        });
         proto::ControllerLog {
             term: self.term.0,
             last: self.last.map(|it| proto::LogId {
                 term: it.term.0,
                 index: it.index.0,
             }),
-            voters: voters.collect(),
+            voters: put_voters(&self.voters),
         }
     }
 
     fn from_wire(wire: proto::ControllerLog) -> Self {
-        let replica = |it: &controller_log::Replica| ReplicaId {
-            broker: BrokerId(it.broker),
-            incarnation: Incarnation(it.incarnation),
-        };
-        let voters = wire.voters.iter();
         Self {
             term: Term(wire.term),
             last: wire.last.map(|it| LogId {
                 term: Term(it.term),
                 index: RaftIndex(it.index),
             }),
-            voters: (voters.map(|set| set.replicas.iter().map(replica).collect())).collect(),
+            voters: voters(&wire.voters),
         }
     }
 }

@@ -65,6 +65,7 @@ pub use cluster_version::ClusterVersion;
 pub use coordinators::CoordinatorKind;
 pub use error::{ControllerError, ErrorKind};
 pub use membership::PendingReassignment;
+pub use missing::ReplicaLogs;
 pub use missing_replicas::MissingReplica;
 pub use namespaces::Readable;
 pub use queue_registry::{

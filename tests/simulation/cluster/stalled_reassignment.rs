@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ottla_base::ids::BrokerId;
+use ottla_broker::Tuning;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::{OttlaAcceptLossRequest, OttlaDeclareBrokerLostRequest};
+use ottla_replica::Replica;
 use tokio::time::{Instant, sleep};
 
 use super::clients::{ClientContext, pause};
@@ -216,6 +219,35 @@ async fn restart(stage: &ClientContext, mut turn: u64) {
     tokio::join!(stage.reassign(0, Some(ids(to)), &mut turn), fail);
 }
 
+/// Cancels a reduction to broker 1 after that has lost its disk. It may have been the only voter.
+async fn cancel_reduction(stage: ClientContext, mut turn: u64) {
+    stage.create_topic(&mut turn).await;
+    whole(&stage).await;
+    stage.cluster.begin();
+    let fail = async {
+        let is_joint = |it: &Replica| it.group().members().voters.len() == 2;
+        let all_are_joint = || stage.of_replicas(is_joint) == [true; BROKERS];
+        until("the group is in joint consensus", all_are_joint).await;
+        kill(&stage, 0).await;
+    };
+    tokio::join!(stage.reassign(0, Some(vec![1]), &mut turn), fail);
+    let victim = &stage.cluster.brokers[0];
+    victim.wipe();
+    stage.cluster.open_gate();
+    let waits = || {
+        let running = victim.running();
+        running.is_some_and(|it| it.controller.read(|it| it.missing_count(BrokerId(1))) == 1)
+    };
+    until("the replica waits for its directory", waits).await;
+
+    stage.reassign(0, None, &mut turn).await;
+    sleep(SETTLES_WITHIN).await;
+    assert!(waits(), "only-copy-replaced: canceling gave up the replica");
+    give_up_directory(&stage, 0, &mut turn).await;
+    whole(&stage).await;
+    stage.cluster.open_gate();
+}
+
 #[derive(Clone, Copy)]
 enum Failure {
     TargetDisk,
@@ -246,33 +278,51 @@ async fn under_load(stage: ClientContext, seed: u64, what: Failure, mut turn: u6
 #[test]
 fn a_reassignment_recovers_without_data_loss_after_a_needed_voter_loses_its_disk() {
     own_process!(seeded);
-    run(Failure::TargetDisk);
+    run(Failure::TargetDisk, crate::seeds(4));
+}
+
+/// With these seeds, the survivors have the final membership entry when the move is canceled.
+#[test]
+fn a_canceled_move_recovers_after_its_new_voter_loses_its_disk() {
+    own_process!();
+    run(Failure::TargetDisk, [42, 50_010]);
 }
 
 #[test]
 fn a_move_from_one_replica_recovers_from_a_copy_after_the_source_loses_its_disk() {
     own_process!(seeded);
-    run(Failure::SourceDisk);
+    run(Failure::SourceDisk, crate::seeds(4));
 }
 
 #[test]
 fn a_reassignment_completes_after_restarts_during_the_membership_change() {
     own_process!(seeded);
-    run(Failure::Restart);
+    run(Failure::Restart, crate::seeds(4));
 }
 
-fn run(what: Failure) {
+#[test]
+fn a_canceled_reduction_waits_for_the_directory_of_its_only_target() {
+    own_process!(seeded);
+    for seed in crate::seeds(2) {
+        play(seed, Tuning::default(), &steps(), cancel_reduction);
+    }
+}
+
+fn steps() -> [Step; 3] {
     let step = |faults| Step::new(faults, Duration::ZERO, Duration::ZERO);
-    let steps = [
+    [
         step(vec![(Duration::ZERO, Fault::SetLatency(ONE_WAY_MS))]),
         // Starts the brokers that the script has killed.
         step(Vec::new()).waits(),
         // Ends the load.
         step(Vec::new()).waits(),
-    ];
-    for seed in crate::seeds(4) {
+    ]
+}
+
+fn run(what: Failure, seeds: impl IntoIterator<Item = u64>) {
+    for seed in seeds {
         let script = move |stage: ClientContext, turn: u64| under_load(stage, seed, what, turn);
-        let violations = play(seed, drawn(seed), &steps, script);
+        let violations = play(seed, drawn(seed), &steps(), script);
         assert!(violations.is_empty(), "seed {seed}: {violations:#?}");
     }
 }

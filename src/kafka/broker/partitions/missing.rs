@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use ottla_base::ids::{BrokerId, PartitionId};
+use futures::future::join_all;
+use ottla_base::ids::{BrokerId, PartitionId, ReplicaId};
 use ottla_raft::transport::lending;
 use ottla_rpc::directory_report::DirectoryReport;
-use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::names::is_internal;
+use ottla_state::metadata::{ClusterMetadata, ReplicaLogs};
 
 use super::state::Partitions;
 use crate::directory::exchange::is_registered;
@@ -48,7 +49,8 @@ impl Partitions {
         if self.controller.read(|it| it.missing_count(me)) == 0 {
             return 0;
         }
-        let (reports, served) = (
+        let (logs, reports, served) = (
+            Box::pin(self.logs_of_sources()).await,
             Box::pin(self.reports_of_sources()).await,
             self.served_reassignments().await,
         );
@@ -57,11 +59,12 @@ impl Partitions {
             let is_online = |broker| {
                 (reports.get(&broker)).is_some_and(|it| is_registered(metadata, broker, it))
             };
+            let no_logs = ReplicaLogs::new();
             let missing = || metadata.missing_on(me).map(|(id, _)| id);
             let is_safe = |id: &PartitionId| {
                 // A lease outlives the loss of a majority, which only an operator can replace.
                 (served.contains(id) && metadata.lacks_only_one_replica(*id))
-                    || metadata.others_have_all(*id, is_online)
+                    || metadata.others_have_all(*id, logs.get(id).unwrap_or(&no_logs), is_online)
             };
             let records = metadata.decide_rebuild(me, missing().filter(is_safe));
             if !records.is_empty() {
@@ -94,13 +97,47 @@ impl Partitions {
         let sources: BTreeSet<BrokerId> = self.controller.read(|metadata| {
             let missing = metadata.missing_on(self.node.me()).map(|(id, _)| id);
             let ready =
-                missing.filter(|id| metadata.others_have_all(*id, |it| alive.contains(&it)));
+                missing.filter(|id| metadata.others_may_have_all(*id, |it| alive.contains(&it)));
             let replicas = ready.flat_map(|id| metadata.group_replicas(id));
             replicas.map(|it| it.broker).collect()
         });
         let is_source = |it| sources.contains(&it) && alive.contains(&it);
         let local = (&*self.node, &*self.controller);
         self.directories.ask_peers(local, is_source).await
+    }
+
+    /// Asks the other replicas about their logs, for each partition with a missing local replica
+    /// whose voters the metadata may not know.
+    async fn logs_of_sources(&self) -> BTreeMap<PartitionId, ReplicaLogs> {
+        let (me, alive) = (self.node.me(), self.node.reported_alive());
+        let asked: Vec<(PartitionId, Vec<ReplicaId>)> = self.controller.read(|metadata| {
+            let with_others = |id| {
+                let mut others = metadata.group_replicas(id);
+                others.retain(|it| !metadata.is_missing(id, it.broker));
+                (id, others)
+            };
+            (metadata.missing_on(me).map(|(id, _)| id))
+                .filter(|id| metadata.may_have_other_voters(*id))
+                .filter(|id| metadata.others_may_have_all(*id, |it| alive.contains(&it)))
+                .map(with_others)
+                .collect()
+        });
+        let ask = |id, broker| async move {
+            // Otherwise, a broker that fails in the meantime would cost a timeout per partition.
+            let link =
+                (self.node.peers().link(broker)).filter(|_| self.node.is_reported_alive(broker))?;
+            let (last, voters) = lending::possible_voters(&link, id).await.ok()?;
+            (!voters.is_empty()).then_some((broker, (last, voters)))
+        };
+        let ask_all = |(id, others): (PartitionId, Vec<ReplicaId>)| async move {
+            let logs = join_all(others.iter().map(|it| ask(id, it.broker))).await;
+            (id, logs.into_iter().flatten().collect())
+        };
+        futures::stream::iter(asked)
+            .map(ask_all)
+            .buffer_unordered(MAX_CONCURRENT_CHECKS)
+            .collect()
+            .await
     }
 
     /// Returns the partitions with a missing local replica that are being reassigned, and have a

@@ -1,6 +1,6 @@
 //! The registry of this broker's replicas, and the interface through which peers reach them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -81,6 +81,13 @@ pub trait ReplicaHandle: Send + Sync {
     #[doc(hidden)]
     fn has_lost(&self, _acknowledged: RaftIndex, _term: Term) -> bool {
         false
+    }
+
+    /// Returns the voter sets of the last membership in the log, and of the committed one, to which
+    /// the group may revert. Returns none if the core has stopped.
+    #[doc(hidden)]
+    fn possible_voters(&self) -> Vec<BTreeSet<ReplicaId>> {
+        Vec::new()
     }
 
     /// Returns the offset below which committed entries have deleted the records from the disks.

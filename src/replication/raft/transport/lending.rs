@@ -1,10 +1,11 @@
 //! Copies log entries in their stored form to repair a replica whose own entries are corrupt.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_base::ids::{LogId, PartitionId, RaftIndex, Term};
+use ottla_base::ids::{LogId, PartitionId, RaftIndex, ReplicaId, Term};
 use ottla_log::disk::Lane;
 use ottla_log::{Log, LogError};
 use tonic::Status;
@@ -117,27 +118,40 @@ impl End {
 /// # Errors
 /// Fails if the peer does not respond or has no log for the group.
 pub async fn end(link: &Link, group: PartitionId, holds: Option<LogId>) -> Result<End, String> {
+    let reply = request_end(link, group, holds).await?;
+    Ok(End {
+        last: reply.last.map(id),
+        committed: reply.committed.map(id),
+        holds: reply.holds,
+        serves: reply.serves,
+    })
+}
+
+/// Fetches the last entry of a group's log on a peer, and the voter sets that may be in effect
+/// according to that log. There are none if the peer's replica is not running.
+///
+/// # Errors
+/// Fails if the peer does not respond or has no log for the group.
+pub async fn possible_voters(
+    link: &Link,
+    group: PartitionId,
+) -> Result<(Option<LogId>, Vec<BTreeSet<ReplicaId>>), String> {
+    let reply = request_end(link, group, None).await?;
+    Ok((reply.last.map(id), wire::voters(&reply.voters)))
+}
+
+async fn request_end(
+    link: &Link,
+    group: PartitionId,
+    holds: Option<LogId>,
+) -> Result<proto::EndReply, String> {
     let request = proto::EndRequest {
         group: Some(wire::put_group(group)),
         holds: holds.map(put_id),
         offsets_of: Vec::new(),
     };
     match tokio::time::timeout(PATIENCE, link.control().end(link.request(request))).await {
-        Ok(Ok(reply)) => {
-            let proto::EndReply {
-                last,
-                committed,
-                holds,
-                serves,
-                ..
-            } = reply.into_inner();
-            Ok(End {
-                last: last.map(id),
-                committed: committed.map(id),
-                holds,
-                serves,
-            })
-        }
+        Ok(Ok(reply)) => Ok(reply.into_inner()),
         Ok(Err(status)) => Err(format!("{link:?}: {}", status.message())),
         Err(_) => Err(format!("{link:?} did not respond")),
     }
@@ -160,12 +174,15 @@ pub(super) fn tell_end(node: &Node, request: proto::EndRequest) -> Result<proto:
         holds,
         serves,
     } = End::here(node, &log, request.holds.map(id));
+    // Read these after the log, so that they are at least as recent as what it has acknowledged.
+    let voters = node.groups().here(group).map(|it| it.possible_voters());
     Ok(proto::EndReply {
         last: last.map(put_id),
         committed: committed.map(put_id),
         holds,
         serves,
         offsets: Vec::new(),
+        voters: wire::put_voters(&voters.unwrap_or_default()),
     })
 }
 

@@ -1,5 +1,6 @@
 //! Converts between openraft's messages and the wire format.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use ottla_base::ids::{
 };
 use ottla_protocol::batch::{BatchHeader, MAGIC, crc_matches, crc32c};
 
-use super::proto::{self, append_reply, entry, refusal};
+use super::proto::{self, append_reply, controller_log, entry, refusal};
 use crate::liveness::{Ack, Beat, Lagging, Relay};
 use crate::types::{
     Command, RaftEntry, RaftLogId, RaftVote, TypeConfig, decode_membership, decode_vote,
@@ -224,6 +225,30 @@ pub fn group(wire: &proto::Group) -> Result<PartitionId, Malformed> {
         topic: TopicId(topic),
         partition: PartitionIndex(wire.partition),
     })
+}
+
+/// Encodes the voter sets of a membership.
+#[must_use]
+pub fn put_voters(sets: &[BTreeSet<ReplicaId>]) -> Vec<controller_log::Voters> {
+    let replica = |it: &ReplicaId| controller_log::Replica {
+        broker: it.broker.0,
+        incarnation: it.incarnation.0,
+    };
+    let set = |set: &BTreeSet<ReplicaId>| controller_log::Voters {
+        replicas: set.iter().map(replica).collect(),
+    };
+    sets.iter().map(set).collect()
+}
+
+/// Decodes the voter sets of a membership.
+#[must_use]
+pub fn voters(wire: &[controller_log::Voters]) -> Vec<BTreeSet<ReplicaId>> {
+    let replica = |it: &controller_log::Replica| ReplicaId {
+        broker: BrokerId(it.broker),
+        incarnation: Incarnation(it.incarnation),
+    };
+    let set = |set: &controller_log::Voters| set.replicas.iter().map(replica).collect();
+    wire.iter().map(set).collect()
 }
 
 fn micros(time: Duration) -> u64 {

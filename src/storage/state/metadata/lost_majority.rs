@@ -78,15 +78,13 @@ impl ClusterMetadata {
         partition: PartitionId,
         voters: &[BTreeSet<ReplicaId>],
     ) -> Option<RemainingReplicas> {
-        let newest = voters.iter().flatten().map(|it| it.incarnation).max()?;
-        let is_recovered =
-            matches!(self.initial_replicas(partition)?, [only] if only.incarnation > newest);
+        let newest = self.newest_current_voter(partition, voters)?;
         let is_metadata_stale = newest >= self.next_incarnation;
         let mut replicas = self.group_replicas(partition);
         // Canceling a reduction leaves no pending reassignment, even in joint consensus.
         let may_be_changing = self.moving.contains_key(&partition)
             || replicas.iter().any(|it| self.is_lost(it.broker));
-        if is_recovered || is_metadata_stale || !may_be_changing {
+        if is_metadata_stale || !may_be_changing {
             return None;
         }
 
@@ -99,6 +97,26 @@ impl ClusterMetadata {
             replicas,
             has_all: worst.is_eq(),
         })
+    }
+
+    /// Returns the newest incarnation among the `voters` of a replica's log, unless the partition has
+    /// since been recovered from another log.
+    pub(super) fn newest_current_voter(
+        &self,
+        partition: PartitionId,
+        voters: &[BTreeSet<ReplicaId>],
+    ) -> Option<Incarnation> {
+        let newest = voters.iter().flatten().map(|it| it.incarnation).max()?;
+        // Once the group has settled without the recovered replica, its voters may all be older.
+        let may_vote = |replica| {
+            self.group_replicas(partition).contains(replica)
+                || (self.moving.get(&partition)).is_some_and(|it| it.lost_voters.contains(replica))
+        };
+        let is_recovered = matches!(
+            self.initial_replicas(partition)?,
+            [only] if only.incarnation > newest && may_vote(only)
+        );
+        (!is_recovered).then_some(newest)
     }
 
     /// Returns the partitions that have only unfinished or abandoned copies left, each with those

@@ -4,16 +4,18 @@
 //! directory returns. It is replaced only if the others have every acknowledged record, or if the
 //! loss is accepted (`only-copy-replaced`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_base::ids::{BrokerId, Incarnation, PartitionId, ReplicaId};
+use ottla_base::ids::{BrokerId, Incarnation, LogId, PartitionId, ReplicaId};
 
 use super::brokers::BOOTSTRAP_INCARNATION;
 use super::cluster_version::ClusterVersion;
 use super::missing_replicas::MissingReplica;
-use super::pending_reassignment::PendingReassignment;
 use super::record::{Arrival, DirectoryChange, DirectoryId, Endpoints, Record};
 use super::state::ClusterMetadata;
+
+/// The last entry of each replica's log, and the voter sets that may be in effect according to it.
+pub type ReplicaLogs = BTreeMap<BrokerId, (Option<LogId>, Vec<BTreeSet<ReplicaId>>)>;
 
 impl ClusterMetadata {
     /// Returns whether replicas wait for their directory at this cluster version.
@@ -116,31 +118,75 @@ impl ClusterMetadata {
         ]
     }
 
-    /// Returns whether the metadata proves that the replicas that are online and not missing have
-    /// every acknowledged record. They do if they are at least half of each possible set of voters.
+    /// Returns whether the replicas that are online and not missing have every acknowledged record.
+    /// They do if they are at least half of each possible set of voters. If the partition
+    /// [may have other voters](Self::may_have_other_voters), the `logs` must agree.
     #[doc(hidden)]
     pub fn others_have_all(
         &self,
         partition: PartitionId,
+        logs: &ReplicaLogs,
         is_online: impl Fn(BrokerId) -> bool,
     ) -> bool {
-        let nothing = PendingReassignment::default();
-        let moving = self.moving.get(&partition).unwrap_or(&nothing);
-        let holders = self.holders(partition);
-        // An abandoned copy may have voted in a membership that the metadata no longer has.
-        let has_abandoned = (moving.removing.iter()).any(|it| !holders.contains(&it.broker));
-        let has_half = |voters: &[BrokerId], lost: usize| {
-            let is_intact = |it: &&BrokerId| {
-                !self.is_missing(partition, **it) && !self.is_lost(**it) && is_online(**it)
-            };
-            2 * voters.iter().filter(is_intact).count() >= (voters.len() + lost).max(1)
+        self.others_may_have_all(partition, &is_online)
+            && (!self.may_have_other_voters(partition)
+                || self.logs_have_all(partition, logs, is_online))
+    }
+
+    /// Returns whether a partition's replicas have ever changed. The metadata does not show how far
+    /// the membership has got, and a canceled reduction does not even leave a pending reassignment.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_have_other_voters(&self, partition: PartitionId) -> bool {
+        self.founders.contains_key(&partition) || self.moving.contains_key(&partition)
+    }
+
+    /// Applies the rule to the voters in the most up-to-date of the `logs`.
+    fn logs_have_all(
+        &self,
+        partition: PartitionId,
+        logs: &ReplicaLogs,
+        is_online: impl Fn(BrokerId) -> bool,
+    ) -> bool {
+        let latest = (logs.values()).max_by_key(|(last, _)| last.map(|it| (it.term, it.index)));
+        let Some((_, voters)) = latest else {
+            return false;
         };
+        let replicas = BTreeSet::from_iter(self.group_replicas(partition));
+        let has_half = |set: &BTreeSet<ReplicaId>| {
+            let counts = |&&ReplicaId { broker, .. }: &&ReplicaId| {
+                logs.contains_key(&broker) && self.is_intact(partition, broker) && is_online(broker)
+            };
+            2 * set.intersection(&replicas).filter(counts).count() >= set.len()
+        };
+        // A follower may never have learned that the last membership is committed.
+        if !self.moving.contains_key(&partition) && voters.last() == Some(&replicas) {
+            return has_half(&replicas);
+        }
+        self.newest_current_voter(partition, voters).is_some() && voters.iter().all(has_half)
+    }
+
+    /// Like [`Self::others_have_all`], but only for the sets of voters that the metadata has.
+    #[doc(hidden)]
+    pub fn others_may_have_all(
+        &self,
+        partition: PartitionId,
+        is_online: impl Fn(BrokerId) -> bool,
+    ) -> bool {
+        let has_half = |voters: &[BrokerId], lost: usize| {
+            let counts = |it: &&BrokerId| self.is_intact(partition, **it) && is_online(**it);
+            2 * voters.iter().filter(counts).count() >= (voters.len() + lost).max(1)
+        };
+        let lost = (self.moving.get(&partition)).map_or(0, |it| it.lost_voters.len());
         let targets = self.replicas(partition).unwrap_or_default();
         let targets: Vec<BrokerId> = targets.iter().map(|it| it.broker).collect();
-        !has_abandoned
-            && !self.without_majority.contains_key(&partition)
-            && has_half(&holders, moving.lost_voters.len())
+        !self.without_majority.contains_key(&partition)
+            && has_half(&self.holders(partition), lost)
             && has_half(&targets, 0)
+    }
+
+    fn is_intact(&self, partition: PartitionId, broker: BrokerId) -> bool {
+        !self.is_missing(partition, broker) && !self.is_lost(broker)
     }
 
     /// Returns whether one replica of a partition is missing, and no voter has been lost besides.

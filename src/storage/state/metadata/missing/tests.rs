@@ -1,6 +1,7 @@
-use ottla_base::ids::{Incarnation, PartitionIndex, RaftIndex, TopicId};
+use ottla_base::ids::{Incarnation, PartitionIndex, RaftIndex, Term, TopicId};
 
 use super::super::missing_replicas::MissingReplicas;
+use super::super::reassign::ReassignmentRequest;
 use super::super::{Broker, Topic};
 use super::*;
 use crate::state_codec::{Reader, Writer};
@@ -20,7 +21,7 @@ fn partition(index: i32) -> PartitionId {
 fn cluster() -> ClusterMetadata {
     let mut metadata = ClusterMetadata::default();
     metadata.level = ClusterVersion::MISSING_REPLICAS;
-    for id in 1..=3u8 {
+    for id in 1..=4u8 {
         let broker = Broker {
             directory: DirectoryId([id; 16]),
             endpoints: None,
@@ -82,15 +83,177 @@ fn a_replica_may_be_replaced_only_if_half_of_the_voters_are_intact_and_online() 
     let mut metadata = cluster();
     arrive(&mut metadata, INTERIM, Arrival::default());
     assert_eq!(missing(&metadata), [0, 1, 2]);
+    let logs = ReplicaLogs::new();
     for (offline, expected) in [
         (0, [true, true, false]),
         (3, [false, true, false]),
         (2, [false, false, false]),
     ] {
         let is_online = |broker: BrokerId| broker.0 != offline;
-        let found = [0, 1, 2].map(|it| metadata.others_have_all(partition(it), is_online));
+        let found = [0, 1, 2].map(|it| metadata.others_have_all(partition(it), &logs, is_online));
         assert_eq!(found, expected, "without broker {offline}");
     }
+}
+
+/// Reassigns a partition, or cancels that with `None`.
+fn reassign(metadata: &mut ClusterMetadata, index: i32, brokers: Option<&[i32]>) {
+    let request = [ReassignmentRequest {
+        topic: "t".to_owned(),
+        partition: index,
+        brokers: brokers.map(|it| it.iter().copied().map(BrokerId).collect()),
+    }];
+    change(metadata, |it| {
+        let decided = it.decide_reassign(&request, true).remove(0);
+        Vec::from_iter(decided.expect("the request is valid"))
+    });
+}
+
+fn lose_directory(metadata: &mut ClusterMetadata, broker: i32) {
+    change(metadata, |_| {
+        let departed = DirectoryChange::Departed(BrokerId(broker), 7);
+        vec![Record::Directory(departed)]
+    });
+}
+
+/// Returns a log of this length, whose voters are the present replicas on these brokers.
+fn log(
+    metadata: &ClusterMetadata,
+    id: PartitionId,
+    length: u64,
+    voters: &[&[i32]],
+) -> (Option<LogId>, Vec<BTreeSet<ReplicaId>>) {
+    let last = LogId {
+        term: Term(1),
+        index: RaftIndex(length),
+    };
+    let set = |brokers: &&[i32]| {
+        let all = metadata.group_replicas(id).into_iter();
+        all.filter(|it| brokers.contains(&it.broker.0)).collect()
+    };
+    (Some(last), voters.iter().map(set).collect())
+}
+
+#[test]
+fn after_a_canceled_reassignment_the_voters_in_the_latest_log_decide() {
+    let (mut metadata, id) = (cluster(), partition(1));
+    reassign(&mut metadata, 1, Some(&[1, 3]));
+    reassign(&mut metadata, 1, None);
+    lose_directory(&mut metadata, 3);
+    assert!(!metadata.others_have_all(id, &ReplicaLogs::new(), |_| true));
+
+    let cases: [(&[&[i32]], _, _); 5] = [
+        (&[&[1, 3]], 0, true),
+        (&[&[1, 2], &[1, 3]], 2, true),
+        (&[&[1, 3]], 1, false),
+        (&[&[1, 2], &[3]], 0, false),
+        (&[&[3], &[1, 2]], 0, false),
+    ];
+    for (voters, offline, expected) in cases {
+        let logs = ReplicaLogs::from([
+            (ONE, log(&metadata, id, 9, voters)),
+            (BrokerId(2), log(&metadata, id, 5, &[&[1, 2]])),
+        ]);
+        let found = metadata.others_have_all(id, &logs, |it| it.0 != offline);
+        assert_eq!(found, expected, "{voters:?} without broker {offline}");
+    }
+    let without_one = [(BrokerId(2), log(&metadata, id, 9, &[&[1, 3]]))].into();
+    assert!(!metadata.others_have_all(id, &without_one, |_| true));
+}
+
+#[test]
+fn a_new_target_that_has_no_log_yet_does_not_keep_a_replica_waiting() {
+    let (mut metadata, id) = (cluster(), partition(1));
+    reassign(&mut metadata, 1, Some(&[1, 3]));
+    reassign(&mut metadata, 1, Some(&[4]));
+    lose_directory(&mut metadata, 3);
+    let logs = [(ONE, log(&metadata, id, 9, &[&[1, 3]]))].into();
+    assert!(metadata.others_have_all(id, &logs, |_| true));
+}
+
+#[test]
+fn the_last_of_the_new_voters_waits_although_the_old_ones_are_intact() {
+    for is_canceled in [false, true] {
+        let (mut metadata, id) = (cluster(), partition(0));
+        reassign(&mut metadata, 0, Some(&[1, 4]));
+        let moved = log(&metadata, id, 9, &[&[1, 4]]);
+        if is_canceled {
+            reassign(&mut metadata, 0, None);
+        }
+        lose_directory(&mut metadata, 4);
+        change(&mut metadata, |it| {
+            it.decide_rebuild(BrokerId(4), [id].into_iter())
+        });
+        lose_directory(&mut metadata, 1);
+
+        let logs = [2, 3].map(|it| (BrokerId(it), moved.clone())).into();
+        assert!(metadata.others_may_have_all(id, |_| true));
+        assert!(!metadata.others_have_all(id, &logs, |_| true));
+    }
+}
+
+fn settle(metadata: &mut ClusterMetadata, id: PartitionId) {
+    let targets = metadata.replicas(id).expect("it exists").to_vec();
+    assert!(metadata.settle_replicas(id, &targets, None));
+}
+
+#[test]
+fn canceling_a_reduction_does_not_give_up_its_only_voter() {
+    let (mut metadata, id) = (cluster(), partition(0));
+    reassign(&mut metadata, 0, Some(&[1]));
+    lose_directory(&mut metadata, 1);
+    reassign(&mut metadata, 0, None);
+    assert_eq!(metadata.pending_reassignment(id), None);
+
+    let cases: [(&[&[i32]], _); 3] = [
+        (&[&[1, 2, 3]], true),
+        (&[&[1, 2, 3], &[1]], false),
+        (&[&[1]], false),
+    ];
+    for (voters, expected) in cases {
+        let logs = [2, 3].map(|it| (BrokerId(it), log(&metadata, id, 9, voters)));
+        let found = metadata.others_have_all(id, &logs.into(), |_| true);
+        assert_eq!(found, expected, "{voters:?}");
+    }
+}
+
+#[test]
+fn a_completed_reassignment_does_not_need_its_former_voters() {
+    let (mut metadata, id) = (cluster(), partition(2));
+    reassign(&mut metadata, 2, Some(&[1, 2]));
+    settle(&mut metadata, id);
+    lose_directory(&mut metadata, 1);
+    let logs = [(BrokerId(2), log(&metadata, id, 9, &[&[1], &[1, 2]]))].into();
+    assert!(metadata.others_have_all(id, &logs, |_| true));
+}
+
+#[test]
+fn voters_that_outlast_a_recovered_replica_are_evidence() {
+    let (mut metadata, id) = (cluster(), partition(0));
+    recover_from_one(&mut metadata, id);
+    reassign(&mut metadata, 0, Some(&[2, 3]));
+    settle(&mut metadata, id);
+    reassign(&mut metadata, 0, Some(&[3, 4]));
+    lose_directory(&mut metadata, 2);
+    let logs = [(BrokerId(3), log(&metadata, id, 9, &[&[2, 3]]))].into();
+    assert!(metadata.others_have_all(id, &logs, |_| true));
+}
+
+fn recover_from_one(metadata: &mut ClusterMetadata, id: PartitionId) {
+    let (old, incarnation) = (metadata.group_replicas(id)[0], metadata.next_incarnation);
+    let new = ReplicaId { incarnation, ..old };
+    assert!(metadata.force_recovery(id, old, new, RaftIndex(1)));
+}
+
+#[test]
+fn a_log_from_before_a_recovery_is_no_evidence() {
+    let (mut metadata, id) = (cluster(), partition(1));
+    let logs = [(BrokerId(2), log(&metadata, id, 9, &[&[1, 2]]))].into();
+    recover_from_one(&mut metadata, id);
+    reassign(&mut metadata, 1, Some(&[1, 4]));
+    reassign(&mut metadata, 1, None);
+    lose_directory(&mut metadata, 1);
+    assert!(metadata.others_may_have_all(id, |_| true));
+    assert!(!metadata.others_have_all(id, &logs, |_| true));
 }
 
 #[test]
