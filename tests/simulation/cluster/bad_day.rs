@@ -76,6 +76,14 @@ fn partitions_without_another_copy_wait_for_a_missing_volume() {
 }
 
 #[test]
+fn a_single_replica_does_not_move_to_a_broker_that_lacks_its_volume() {
+    own_process!(seeded);
+    check(1, |seed, flaw| {
+        play((seed, flaw), &[3], directories::move_to_interim_directory)
+    });
+}
+
+#[test]
 fn a_reverted_broker_is_rebuilt_and_helps_no_stale_replica_to_lead() {
     own_process!(seeded);
     check(2, reverted_minority);

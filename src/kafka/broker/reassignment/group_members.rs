@@ -360,6 +360,9 @@ impl Reassignment {
         target: TargetReplicas,
     ) -> Progress {
         let (id, group) = (replica.id(), replica.group());
+        if self.controller.read(|it| it.awaits_directories(id)) {
+            return Progress::Idle;
+        }
         let wanted: BTreeSet<ReplicaId> = target.replicas.iter().copied().collect();
         let cleaned = replica
             .machine()
@@ -416,7 +419,7 @@ enum Progress {
     Moving,
     /// The group has these voters, as the reassignment requested at this index requires.
     Settled(PartitionId, BTreeSet<ReplicaId>, RaftIndex),
-    /// Nothing is left to do.
+    /// Nothing can be done until the metadata changes.
     Idle,
 }
 

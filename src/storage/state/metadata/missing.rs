@@ -189,6 +189,17 @@ impl ClusterMetadata {
         !self.is_missing(partition, broker) && !self.is_lost(broker)
     }
 
+    /// Returns whether a reassignment must pause, because most of its targets are on brokers with
+    /// missing replicas. Those may run on a temporary directory, which would get the only copies.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaits_directories(&self, partition: PartitionId) -> bool {
+        let targets = self.replicas(partition).unwrap_or_default();
+        let in_doubt = |it: &&ReplicaId| self.missing_count(it.broker) > 0;
+        (self.moving.get(&partition)).is_some_and(|it| !it.removing.is_empty())
+            && 2 * targets.iter().filter(in_doubt).count() > targets.len()
+    }
+
     /// Returns whether one replica of a partition is missing, and no voter has been lost besides.
     #[doc(hidden)]
     #[must_use]

@@ -112,6 +112,36 @@ pub async fn miss_volume(mut setup: Setup, seed: u64) -> Result<(), String> {
     setup.await_status(None).await
 }
 
+/// Moves a single replica to the victim while that runs without its volume.
+pub async fn move_to_interim_directory(mut setup: Setup) -> Result<(), String> {
+    let (fleet, [victim, source, _]) = (setup.fleet.clone(), setup.replicas);
+    let single = setup.create_topic("single", &[[victim]], &[]).await?;
+    let moving = setup.create_topic("moving", &[[source]], &[]).await?;
+    write(&single, EVENTUALLY).await?;
+    write(&moving, EVENTUALLY).await?;
+
+    setup.take_down(victim).await;
+    let machine = setup.machine(victim);
+    let volume = machine.disk();
+    machine.wipe();
+    fleet.start_brokers(3).await;
+    setup.await_status(REMEDY).await?;
+    let target = Some(vec![broker_id(victim)]);
+    moving.reassign(0, target, &mut setup.turn).await;
+    sleep(WAITS_FOR).await;
+    write(&moving, EVENTUALLY).await?;
+
+    setup.take_down(victim).await;
+    machine.mount(volume);
+    fleet.start_brokers(3).await;
+    let id = setup.first_partition(moving.topic).await;
+    let (_, running) = fleet.controller_leader().await;
+    let has_moved = || (running.controller).read(|it| it.pending_reassignment(id).is_none());
+    until("the move is complete", has_moved).await;
+    write(&moving, EVENTUALLY).await?;
+    setup.await_status(None).await
+}
+
 /// Reverts the victim. With odd seeds, it is the only running broker that should have the last records.
 pub async fn revert_one(mut setup: Setup, seed: u64) -> Result<(), String> {
     let (fleet, [victim, stale, current]) = (setup.fleet.clone(), setup.replicas);

@@ -191,6 +191,28 @@ fn the_last_of_the_new_voters_waits_although_the_old_ones_are_intact() {
     }
 }
 
+#[test]
+fn a_reassignment_pauses_only_if_it_would_depend_on_a_broker_with_missing_replicas() {
+    let (mut metadata, id) = (cluster(), partition(1));
+    lose_directory(&mut metadata, 3);
+    let cases: [(&[i32], _); 4] = [
+        (&[3], true),
+        (&[3, 4], false),
+        (&[1, 2, 3], false),
+        (&[4], false),
+    ];
+    for (targets, expected) in cases {
+        reassign(&mut metadata, 1, Some(targets));
+        assert_eq!(metadata.awaits_directories(id), expected, "{targets:?}");
+    }
+
+    reassign(&mut metadata, 1, Some(&[3]));
+    change(&mut metadata, |it| {
+        it.decide_rebuild(BrokerId(3), [partition(0)].into_iter())
+    });
+    assert!(!metadata.awaits_directories(id));
+}
+
 fn settle(metadata: &mut ClusterMetadata, id: PartitionId) {
     let targets = metadata.replicas(id).expect("it exists").to_vec();
     assert!(metadata.settle_replicas(id, &targets, None));
