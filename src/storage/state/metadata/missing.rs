@@ -166,23 +166,22 @@ impl ClusterMetadata {
         self.newest_current_voter(partition, voters).is_some() && voters.iter().all(has_half)
     }
 
-    /// Like [`Self::others_have_all`], but only for the sets of voters that the metadata has.
+    /// Like [`Self::others_have_all`], but only for the voters from before a pending reassignment.
     #[doc(hidden)]
     pub fn others_may_have_all(
         &self,
         partition: PartitionId,
         is_online: impl Fn(BrokerId) -> bool,
     ) -> bool {
-        let has_half = |voters: &[BrokerId], lost: usize| {
-            let counts = |it: &&BrokerId| self.is_intact(partition, **it) && is_online(**it);
-            2 * voters.iter().filter(counts).count() >= (voters.len() + lost).max(1)
-        };
+        let holders = self.holders(partition);
+        let counts = |it: &&BrokerId| self.is_intact(partition, **it) && is_online(**it);
         let lost = (self.moving.get(&partition)).map_or(0, |it| it.lost_voters.len());
+        // A recovery would wait for offline targets too, so the directory may be the quicker remedy.
         let targets = self.replicas(partition).unwrap_or_default();
-        let targets: Vec<BrokerId> = targets.iter().map(|it| it.broker).collect();
+        let is_up = |it: &&ReplicaId| self.is_missing(partition, it.broker) || is_online(it.broker);
         !self.without_majority.contains_key(&partition)
-            && has_half(&self.holders(partition), lost)
-            && has_half(&targets, 0)
+            && 2 * holders.iter().filter(counts).count() >= (holders.len() + lost).max(1)
+            && 2 * targets.iter().filter(is_up).count() >= targets.len()
     }
 
     fn is_intact(&self, partition: PartitionId, broker: BrokerId) -> bool {

@@ -213,6 +213,29 @@ fn a_reassignment_pauses_only_if_it_would_depend_on_a_broker_with_missing_replic
     assert!(!metadata.awaits_directories(id));
 }
 
+#[test]
+fn the_only_target_of_a_reduction_waits_only_once_it_may_have_voted_alone() {
+    let (mut metadata, id) = (cluster(), partition(1));
+    reassign(&mut metadata, 1, Some(&[1]));
+    lose_directory(&mut metadata, 1);
+    let cases: [(&[&[i32]], _); 2] = [(&[&[1, 2]], true), (&[&[1, 2], &[1]], false)];
+    for (voters, expected) in cases {
+        let logs = [(BrokerId(2), log(&metadata, id, 9, voters))].into();
+        let found = metadata.others_have_all(id, &logs, |_| true);
+        assert_eq!(found, expected, "{voters:?}");
+    }
+}
+
+#[test]
+fn a_voter_waits_while_the_target_that_a_recovery_needs_is_offline() {
+    let (mut metadata, id) = (cluster(), partition(1));
+    reassign(&mut metadata, 1, Some(&[3]));
+    lose_directory(&mut metadata, 2);
+    let logs = [(ONE, log(&metadata, id, 9, &[&[1, 2]]))].into();
+    assert!(metadata.others_have_all(id, &logs, |_| true));
+    assert!(!metadata.others_have_all(id, &logs, |it| it != BrokerId(3)));
+}
+
 fn settle(metadata: &mut ClusterMetadata, id: PartitionId) {
     let targets = metadata.replicas(id).expect("it exists").to_vec();
     assert!(metadata.settle_replicas(id, &targets, None));
