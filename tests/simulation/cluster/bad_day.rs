@@ -76,10 +76,12 @@ fn partitions_without_another_copy_wait_for_a_missing_volume() {
 }
 
 #[test]
-fn a_single_replica_does_not_move_to_a_broker_that_lacks_its_volume() {
+fn moves_to_a_broker_that_lacks_its_volume_pause_until_it_is_back() {
     own_process!(seeded);
-    check(1, |seed, flaw| {
-        play((seed, flaw), &[3], directories::move_to_interim_directory)
+    check(2, |seed, flaw| {
+        play((seed, flaw), &[3], async move |it| {
+            directories::move_to_interim_directory(it, seed).await
+        })
     });
 }
 

@@ -133,6 +133,20 @@ struct TargetReplicas {
 }
 
 impl TargetReplicas {
+    /// Keeps `all` replicas of a paused reassignment, and its voters on their brokers. Those that
+    /// were replaced are still rebuilt.
+    fn paused(all: Vec<ReplicaId>, members: &Members) -> Self {
+        let votes = |it: &ReplicaId| {
+            let mut voters = members.voters.first().into_iter().flatten();
+            voters.any(|voter| voter.broker == it.broker)
+        };
+        Self {
+            interim_voters: Some(all.iter().copied().filter(votes).collect()),
+            replicas: all,
+            since: None,
+        }
+    }
+
     fn is_met(&self, members: &Members) -> bool {
         let wanted: BTreeSet<ReplicaId> = self.replicas.iter().copied().collect();
         self.since.is_none() && TargetMembers::of(&wanted).is_met(members)
@@ -360,9 +374,12 @@ impl Reassignment {
         target: TargetReplicas,
     ) -> Progress {
         let (id, group) = (replica.id(), replica.group());
-        if self.controller.read(|it| it.awaits_directories(id)) {
-            return Progress::Idle;
-        }
+        let paused =
+            |it: &ClusterMetadata| it.awaits_directories(id).then(|| it.group_replicas(id));
+        let target = match self.controller.read(paused) {
+            Some(all) => TargetReplicas::paused(all, members),
+            None => target,
+        };
         let wanted: BTreeSet<ReplicaId> = target.replicas.iter().copied().collect();
         let cleaned = replica
             .machine()

@@ -112,33 +112,62 @@ pub async fn miss_volume(mut setup: Setup, seed: u64) -> Result<(), String> {
     setup.await_status(None).await
 }
 
-/// Moves a single replica to the victim while that runs without its volume.
-pub async fn move_to_interim_directory(mut setup: Setup) -> Result<(), String> {
-    let (fleet, [victim, source, _]) = (setup.fleet.clone(), setup.replicas);
+/// Moves partitions with one, two and three replicas to the victim alone, which runs without its
+/// volume. With odd seeds, the moves begin while it is down.
+pub async fn move_to_interim_directory(mut setup: Setup, seed: u64) -> Result<(), String> {
+    let (fleet, all @ [victim, source, _]) = (setup.fleet.clone(), setup.replicas);
     let single = setup.create_topic("single", &[[victim]], &[]).await?;
-    let moving = setup.create_topic("moving", &[[source]], &[]).await?;
+    let moving = [
+        setup.create_topic("one", &[[source]], &[]).await?,
+        setup.create_topic("two", &[[victim, source]], &[]).await?,
+        setup.create_topic("three", &[all], &[]).await?,
+    ];
+    let write_all = async || {
+        for topic in &moving {
+            write(topic, EVENTUALLY).await?;
+        }
+        Ok::<_, String>(())
+    };
+    let begin_moves = async |mut turn| {
+        for topic in &moving {
+            let target = Some(vec![broker_id(victim)]);
+            topic.reassign(0, target, &mut turn).await;
+        }
+    };
     write(&single, EVENTUALLY).await?;
-    write(&moving, EVENTUALLY).await?;
+    write_all().await?;
 
     setup.take_down(victim).await;
+    if seed % 2 == 1 {
+        // A leader that still takes the victim for alive would make it the only voter.
+        sleep(WAITS_FOR).await;
+        begin_moves(setup.turn).await;
+    }
     let machine = setup.machine(victim);
     let volume = machine.disk();
     machine.wipe();
     fleet.start_brokers(3).await;
     setup.await_status(REMEDY).await?;
-    let target = Some(vec![broker_id(victim)]);
-    moving.reassign(0, target, &mut setup.turn).await;
+    begin_moves(setup.turn).await;
     sleep(WAITS_FOR).await;
-    write(&moving, EVENTUALLY).await?;
+    write_all().await?;
+    let three = setup.first_partition("three").await;
+    let is_rebuilt = || {
+        let replica = fleet.running(victim).and_then(|it| it.replicas.get(three));
+        replica.is_some_and(|it| {
+            matches!(&it.group().members().voters[..], [voters]
+                if voters.len() == 3 && voters.contains(&it.group().me()))
+        })
+    };
+    until("the paused partition has three voters again", is_rebuilt).await;
 
     setup.take_down(victim).await;
     machine.mount(volume);
     fleet.start_brokers(3).await;
-    let id = setup.first_partition(moving.topic).await;
     let (_, running) = fleet.controller_leader().await;
-    let has_moved = || (running.controller).read(|it| it.pending_reassignment(id).is_none());
-    until("the move is complete", has_moved).await;
-    write(&moving, EVENTUALLY).await?;
+    let have_moved = || (running.controller).read(|it| it.pending_reassignments().next().is_none());
+    until("the moves are complete", have_moved).await;
+    write_all().await?;
     setup.await_status(None).await
 }
 
