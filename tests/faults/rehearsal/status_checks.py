@@ -23,7 +23,9 @@ def named(kind: str, status: Status) -> list[int]:
 
 def is_named(incident: Incident, status: Status) -> bool:
     if incident.kind == "store-outage":
-        return bool((status.report.get("storage") or {}).get("problems"))
+        # A change of leader is briefly a problem too, but does not name the store.
+        storage = status.report.get("storage") or {}
+        return any(storage["location"] in problem for problem in storage.get("problems", ()))
     if incident.kind == "blackout":
         return status.exit_code != 0
     return status.exit_code != 0 and set(incident.brokers) <= set(named(incident.kind, status))
