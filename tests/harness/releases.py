@@ -15,7 +15,7 @@ from pathlib import Path
 from . import programs
 
 ROOT = programs.TESTS.parent
-COMMITS = ("5cbd310", "512a19d", "1dd9cb9", "6928ea6")
+COMMITS = ("5cbd310", "512a19d", "1dd9cb9", "6928ea6", "b0c566e")
 """Oldest first."""
 HELP = f"a path, `latest`, or one of {', '.join(COMMITS)}"
 
