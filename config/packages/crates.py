@@ -50,7 +50,7 @@ def linked() -> list[Crate]:
         output("cargo", "metadata", "-q", "--locked", "--format-version=1", "--filter-platform", host)
     )
     known = {(about["name"], about["version"]): about for about in metadata["packages"]}
-    options = ("--features=tables,amqp", "--edges=normal,no-proc-macro", "--prefix=depth", "--color=never")
+    options = ("--edges=normal,no-proc-macro", "--prefix=depth", "--color=never")
     tree = output("cargo", "tree", "-q", "--locked", "-p", "ottla", *options)
     crates: dict[tuple[str, str], Crate] = {}
     path: list[Crate] = []

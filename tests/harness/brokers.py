@@ -44,7 +44,7 @@ def ottla_binary() -> Path:
         return Path(os.environ["OTTLA_BIN"]).absolute()
     binary = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release" / "ottla"
     if not binary.exists():
-        subprocess.run(["cargo", "build", "--release", "--locked", "--features=tables,amqp"], check=True, cwd=ROOT)
+        subprocess.run(["cargo", "build", "--release", "--locked"], check=True, cwd=ROOT)
     return binary
 
 

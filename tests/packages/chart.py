@@ -10,7 +10,7 @@ from pathlib import Path
 from files import VALIDATORS
 from image import Podman
 from made import PATIENCE_SECONDS, Kcat, Made, attempt_command, expect_in, run
-from optional_features import expect_amqp_opens, open_amqp
+from tables_and_amqp import expect_amqp_opens, open_amqp
 from pods import Manifest, Pods, container_environment, of_kind
 
 from harness import programs

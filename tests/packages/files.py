@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from made import Made, expect_in, run
-from optional_features import expect_amqp_opens, expect_table_is_written
+from tables_and_amqp import expect_amqp_opens, expect_table_is_written
 
 from harness import programs
 from harness.brokers import ROOT, Ottla, free_port
@@ -118,15 +118,12 @@ def lintian_finds_nothing(made: Made, _home: Path, _after: ExitStack) -> None:
 
 
 def cargo_installs_from_git_and_source(made: Made, home: Path, after: ExitStack) -> None:
-    """The manual's features in a quick build, of the last commit and of the source tarball. Both share dependencies."""
-    manual = (ROOT / "docs/get-started/install.md").read_text()
-    features, again = re.findall(r"cargo install .* --features (\S+)", manual)
-    expect("the features of the manual's second command", again, features)
+    """Quick builds of the last commit and of the source tarball. Both share dependencies."""
     quick = ["--locked", "--profile", "quick", "--no-default-features", "--target-dir", home / "target"]
     unpacked = unpack(made.one("*-source.tar.gz"), home)
     sources = {"git": ("--git", ROOT.as_uri(), "ottla"), "source": ("--path", unpacked)}
     for name, source in sources.items():
-        run("cargo", "install", *source, *quick, "--features", features, "--root", home / name, seconds=3600)
+        run("cargo", "install", *source, *quick, "--root", home / name, seconds=3600)
         check_installed_binary(home / name / "bin/ottla", home / f"{name}-data", after)
 
 

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from made import PATIENCE_SECONDS, Kcat, Made, Word, attempt_command, expect_in, run
-from optional_features import expect_amqp_opens, expect_table_is_written
+from tables_and_amqp import expect_amqp_opens, expect_table_is_written
 
 from harness import programs
 from harness.brokers import ROOT

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from made import PATIENCE_SECONDS, Kcat, Made, attempt_command, expect_in, run
-from optional_features import expect_amqp_opens, expect_table_is_written
+from tables_and_amqp import expect_amqp_opens, expect_table_is_written
 
 from harness import programs
 from harness.brokers import ROOT
@@ -146,7 +146,7 @@ def the_deb_is_installed_upgraded_and_removed(made: Made, home: Path, after: Exi
     system.kcat.write("before the upgrade")
     system.kcat.expect("before the upgrade")
 
-    system.shell(f"printf '[topics]\\npartitions = 7\\n' >>{CONFIG}")
+    system.shell(f"printf '[topics]\\npartitions = 7\\n[amqp]\\nlisten = \"127.0.0.1:5672\"\\n' >>{CONFIG}")
     edited = system.shell(f"cat {CONFIG}")
     system.install(deb)
     new = system.await_ready()
@@ -156,6 +156,8 @@ def the_deb_is_installed_upgraded_and_removed(made: Made, home: Path, after: Exi
     system.kcat.write("after it")
     system.kcat.expect("before the upgrade", "after it")
     check_installed(system, new)
+    expect_table_is_written(*system.enter(), "ottla")
+    expect_amqp_opens(system.kcat.inside, "127.0.0.1:5672")
     check_sighup(system, new)
     check_instance(system)
     check_stopped_service(system, deb)

@@ -15,20 +15,19 @@ from harness.table import eventually, expect
 from image import network
 from made import PATIENCE_SECONDS, Kcat, Made, Word, attempt_command, expect_in, run
 from pods import Manifest, annotation_files, container_environment, of_kind
+from tables_and_amqp import expect_amqp_opens
 
 ZONE = "topology.kubernetes.io/zone"
 PODS = "ottla-brokers.streams.svc.cluster.local"
 PEERS = "ottla-peers.streams.svc.cluster.local"
 DOMAIN = "kafka.example.test"
 EXTERNAL = f"external.enabled=true,external.domain={DOMAIN}"
-FEATURES = (*CLOSED, EXTERNAL, "rackFromZone=true,registry.enabled=true,gateway.enabled=true")
+AMQP = "amqp.enabled=true"
+FEATURES = (*CLOSED, EXTERNAL, "rackFromZone=true,registry.enabled=true,gateway.enabled=true", AMQP)
 JOBS = "drainOnScaleDown=true,apply.definitions.topics[0].name=orders,apply.prune={acls},apply.allowLoss={orders}"
 NODE_PORTS = (*CLOSED, EXTERNAL, "external.firstNodePort=30090")
-AMQP = "amqp.enabled=true"
-"""Not in FEATURES, whose brokers may be of the quick build."""
 EVERYTHING = (
     *FEATURES,
-    AMQP,
     "zoneSpread=DoNotSchedule,podLabels.team=a,serviceAccount.create=true,serviceAccount.annotations.role=r",
     "external.port=443,external.annotations.dns=name={host},external.service.loadBalancerSourceRanges={10.0.0.0/8}",
     "extraVolumes[0].name=keys,extraVolumes[0].secret.secretName=keys",
@@ -285,6 +284,7 @@ def brokers_in_three_zones_serve_every_port(made: Made, home: Path, after: ExitS
             expect(f"{url} with a password", status(inside, *request, *user), "200")
             expect(f"{url} without one", status(inside, *request), "401")
             expect(f"{url} by another name", status(inside, *request, *user, "--header", "Host: other.test"), "403")
+        expect_amqp_opens(inside, f"{host}:5671", f"--ca={certs / 'ca.crt'}", f"--user=admin:{password}")
 
     inside = start_brokers(made, home / "open", after, rendered(made, *OPEN, "registry.enabled=true,replicas=1"), {})
     expect("an open cluster's registry", status(inside, f"http://{HOST}:8081/subjects"), "200")

@@ -1,4 +1,4 @@
-"""Checks that an installed Ottla has the Cargo features `tables` and `amqp`, which the quick build lacks.
+"""Checks that an installed Ottla writes a table and accepts AMQP connections.
 
 `ottla` and `inside` are commands: the first reaches the broker, and the second enters its network.
 """
