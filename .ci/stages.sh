@@ -139,7 +139,7 @@ typos() {
 }
 
 clippy() {
-  cargo clippy --quiet --locked "$@" --workspace --all-targets --features tables,amqp,ottla-simulation/tables,ottla-simulation/amqp -- -D warnings
+  cargo clippy --quiet --locked "$@" --workspace --all-targets -- -D warnings
 }
 
 stage_report() {
