@@ -71,10 +71,13 @@ class Made:
     old_binary: Path
     given: Path | None
     debian: Future[Path] | None
+    needs_only_deb: bool
 
     @functools.cached_property
     def directory(self) -> Path:
-        return self.given.resolve() if self.given else self.make("new", self.binary)
+        if self.given:
+            return self.given.resolve()
+        return self.make("new", self.binary, *(["--only", "deb"] if self.needs_only_deb else []))
 
     @functools.cached_property
     def old_deb(self) -> Path:
