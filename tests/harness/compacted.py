@@ -24,10 +24,11 @@ from .brokers import Ottla
 from .measure import run_ottla
 from .routes import Routes
 from .table import expect
+from .wire import compact as compact_string
 
 WAIT_SECONDS = 60.0
 PASSES, WRITTEN = "ottla_compaction_passes", "ottla_compaction_written_bytes"
-STATUS = "ottla.compaction"
+DESCRIBE_COMPACTION = 20002
 Update = tuple[bytes, bytes | None]
 
 
@@ -93,7 +94,14 @@ def describe(bootstrap: str, topic: str) -> dict:
 def status(bootstrap: str, topic: str) -> dict:
     """What the leader says of the first partition's compaction. Cheap enough to ask during a measurement."""
     with Routes(bootstrap) as routes:
-        return json.loads(routes.to(routes.leader(topic, 0)).topic_config(topic, STATUS) or "{}")
+        leader = routes.to(routes.leader(topic, 0))
+        response = leader.request(DESCRIBE_COMPACTION, 0, compact_string(topic) + b"\0", tagged=True)
+    response.take("ih")
+    response.compact()
+    if response.uvarint() <= 1:
+        return {}
+    _, size, cleaned, dirty, end = response.take("iqqqq")
+    return {"size_bytes": size, "cleaned_bytes": cleaned, "dirty_bytes": dirty, "cleaned_end": end}
 
 
 def directory(broker: Ottla, topic: str) -> Path:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import time
 from collections.abc import Collection
 
-from .brokers import RESTING, Ottla
+from .brokers import Ottla
 from .measure import run_ottla
 from .routes import Routes
 from .table import eventually
 
+RESTING = "ottla_partitions_hibernating"
 LED_SECONDS = 300.0
 REST_SECONDS = 200.0
 """A replica rests 75 s after its last use at the latest, and a follower after its leader."""

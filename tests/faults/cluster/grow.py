@@ -63,7 +63,7 @@ def settle(cluster: Cluster, at: int, is_so) -> dict:
     deadline = time.monotonic() + SETTLED_SECONDS
     while True:
         told = status(cluster, at)
-        if told["moving_partitions"] == 0 and is_so(told):
+        if told["reassigning_partitions"] == 0 and is_so(told):
             return told
         if time.monotonic() > deadline:
             raise TimeoutError(f"not so after {SETTLED_SECONDS:.0f} s: {told}")

@@ -138,7 +138,7 @@ class Watched(Cluster):
     def wait_whole(self) -> None:
         def problems() -> list[str]:
             told = status(self, 1)
-            return told["problems"] + ["replicas move"] * bool(told["moving_partitions"])
+            return told["problems"] + ["replicas move"] * bool(told["reassigning_partitions"])
 
         patiently(f"problems of {self.job}", problems, [])
 

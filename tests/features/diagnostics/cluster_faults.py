@@ -58,7 +58,7 @@ def three_brokers(machine: Machine) -> None:
     brokers[2].kill()
     # The partition with one replica may lack its leader before the broker counts as away.
     away = "1 broker is offline"
-    eventually(away, lambda: any(away in it["seen"] for it in machine.doctor(first).findings), True, 60)
+    eventually(away, lambda: any(away in it["message"] for it in machine.doctor(first).findings), True, 60)
     found = machine.doctor(first).names("a broker is killed", "health", "problem", away, "cluster status")
     expect("problems", found.checks("problem"), ["health"])
 
@@ -97,8 +97,6 @@ def released_directory(machine: Machine) -> None:
     node, other = machine.node(), machine.node()
     shutil.copytree(ALL_TESTS / "golden" / "data-5cbd310", node.data)
     machine.started(node)
-    machine.doctor(node).names("the data of the first release", "level", "note", "version is 1", "upgrade --apply")
-    machine.must("cluster", "upgrade", "--apply", "--brokers", node.address)
     machine.doctor(node).has("level", "ok")
     machine.started(other)
     found = machine.doctor(node, "--brokers", other.address)

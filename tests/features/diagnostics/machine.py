@@ -70,7 +70,7 @@ class Diagnosis:
     def has(self, check: str, severity: str, seen: str = "", mend: str = "") -> None:
         of_check = [it for it in self.findings if it["check"] == check]
         for it in of_check:
-            if it["severity"] == severity and seen in it["seen"] and mend in (it["mend"] or ""):
+            if it["severity"] == severity and seen in it["message"] and mend in (it["fix"] or ""):
                 return
         raise AssertionError(f"{check}: no {severity} with {seen!r} and {mend!r} in {of_check}")
 

@@ -67,7 +67,7 @@ def rights(machine: Machine) -> None:
     machine.doctor(node).is_well()
     os.chown(node.data / "raft.journal", 0, 0)
     found = machine.doctor(node).names("a file is root's", "data-owner", "problem", "raft.journal", "chown -R nobody")
-    (mend,) = (it["mend"] for it in found.findings if it["check"] == "data-owner")
+    (mend,) = (it["fix"] for it in found.findings if it["check"] == "data-owner")
     system("sh", "-c", mend.replace("sudo ", ""))
     machine.doctor(node, prefix=UNPRIVILEGED).is_well()
     node.data.chmod(0o700)

@@ -6,6 +6,7 @@ import html
 import json
 import re
 import subprocess
+from urllib.error import HTTPError
 from urllib.parse import urlencode
 
 from harness.table import expect
@@ -148,7 +149,14 @@ def figures_and_console(queue: Queue) -> None:
     page = http(1, f"/queue?group={queue.group}")
     expect("the group's page has the partition", cells(page, queue.topic)[:1], ["0"])
     token = re.search(r'name="token" value="([^"]+)"', page)[1]
-    http(1, "/queue/redrive", urlencode({"token": token, "group": queue.group}).encode())
+    form = {"token": token, "group": queue.group}
+    try:
+        http(1, "/queue/redrive", urlencode(form).encode())
+    except HTTPError as confirmation:
+        form["fingerprint"] = re.search(r'name="fingerprint" value="(\w+)"', confirmation.read().decode())[1]
+    else:
+        raise AssertionError("the console redrives without a confirmation")
+    http(1, "/queue/redrive", urlencode(form).encode())
     expect("the redriven records", [it.value() for it in queue.testbed.read(queue.topic)[19:]], [b"1", b"2"])
 
 
