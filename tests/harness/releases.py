@@ -17,6 +17,8 @@ from . import programs
 ROOT = programs.TESTS.parent
 COMMITS = ("5cbd310", "512a19d", "1dd9cb9", "6928ea6", "b0c566e")
 """Oldest first."""
+BEFORE_VERSION_17 = COMMITS[: COMMITS.index("b0c566e")]
+"""Their clusters migrate while all brokers are stopped, and cannot go back."""
 HELP = f"a path, `latest`, or one of {', '.join(COMMITS)}"
 
 
