@@ -270,8 +270,11 @@ class Wire:
             self.offset(topic, partition, LATEST)
 
     def topic_config(self, topic: str, key: str) -> str | None:
+        return self.config(RESOURCE_TOPIC, topic, key)
+
+    def config(self, resource: int, name: str, key: str) -> str | None:
         """The first value that the broker gives for a key."""
-        body = struct.pack(">ib", 1, RESOURCE_TOPIC) + string(topic) + struct.pack(">i", 1) + string(key) + b"\0"
+        body = struct.pack(">ib", 1, resource) + string(name) + struct.pack(">i", 1) + string(key) + b"\0"
         answer = self.request(DESCRIBE_CONFIGS, 1, body)
         answer.take("iih")
         answer.string()

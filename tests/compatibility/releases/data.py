@@ -9,7 +9,7 @@ import shutil
 from pathlib import Path
 
 import restore_points
-from harness import releases
+from harness import migration, releases
 from harness.archives import Prefix, wait_owned
 from harness.table import eventually, expect
 from sandbox import Sandbox
@@ -19,6 +19,8 @@ STAGES = ("checkpoint", "log")
 WITH_STORE = releases.COMMITS[releases.COMMITS.index("1dd9cb9") :]
 WITH_LINKS = releases.COMMITS[releases.COMMITS.index("6928ea6") :]
 """These also have restore points and delegation tokens."""
+MIGRATION_EFFECTS = {"5cbd310": ("compaction",), "1dd9cb9": ("bucket",)}
+"""What an operator must accept, given the topics and the store of data.txt."""
 
 
 def commands(release: str, kind: str, *stages: str) -> list[str]:
@@ -69,6 +71,7 @@ def check(release: str, new: Path) -> None:
             shutil.copytree(sandbox.store.home / "prefix", sandbox.store.home / "released")
 
         broker.binary = new
+        migration.accept(broker, *MIGRATION_EFFECTS.get(release, ()))
         broker.start()
         expect_outputs(sandbox, outputs, "after the upgrade")
         if restore_point:

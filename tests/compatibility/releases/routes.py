@@ -13,6 +13,8 @@ from steps import Facts, read_steps
 
 VARIABLE = re.compile(r'"(receipt|guid|token)"(?::| value=)"([^"]+)"')
 """The values that later requests send back."""
+UNCONFIRMED = 428
+FINGERPRINT = re.compile(r'name="fingerprint" value="(\w+)"')
 
 
 def send(address: str, method: str, path: str, body: str) -> tuple[int, str, str]:
@@ -29,16 +31,20 @@ def send(address: str, method: str, path: str, body: str) -> tuple[int, str, str
         return response.status, content_type, data.decode()
 
 
-def observe(sandbox: Sandbox, release: str, problems: list[str]) -> Facts:
+def observe(sandbox: Sandbox, problems: list[str]) -> Facts:
     facts, variables = {}, {}
-    for name, first, line in read_steps("requests.txt", release):
+    for name, first, line in read_steps("requests.txt"):
         if first == "ottla":
             sandbox.output(line)
             continue
         if line.startswith("admin POST"):
             line += "&token=$token"
         port, method, path, *body = Template(line).safe_substitute(variables).split(" ", 3)
-        status, content_type, text = send(getattr(sandbox.broker, port), method, path, "".join(body))
+        address, form = getattr(sandbox.broker, port), "".join(body)
+        status, content_type, text = send(address, method, path, form)
+        if status == UNCONFIRMED:
+            form += f"&fingerprint={FINGERPRINT.findall(text)[0]}"
+            status, content_type, text = send(address, method, path, form)
         if status != int(first):
             problems.append(f"{name}: responds with {status}: {text.rpartition('<main')[2][:300]}")
         variables.update(VARIABLE.findall(text))

@@ -15,7 +15,12 @@ from harness.stores import Directory
 from harness.table import eventually
 
 FIELDS = [{"name": "id", "type": "long"}, {"name": "item", "type": ["null", "string"]}]
+PORTS = ("kafka", "cluster", "admin", "registry", "gateway")
+FREE_PORTS = "".join(f'[{port}]\nlisten = "127.0.0.1:0"\n' for port in PORTS)
 FILES = {
+    "cluster.toml": '[topics.applied]\npartitions = 2\n[[views]]\nname = "applied-view"\nfrom = "applied"\n',
+    # It has another id than the data directory, so the doctor finds a problem on every host.
+    "doctor.toml": '[broker]\nid = 9\ndata_dir = "data-0"\n' + FREE_PORTS,
     "empty.toml": "",
     "keys.toml": Path(__file__).with_name("keys.toml").read_text(),
     "offsets.json": '{"group": "billing", "offsets": [{"topic": "orders", "partition": 0, "offset": 1}]}',
@@ -75,10 +80,15 @@ class Sandbox:
         self.directory.cleanup()
 
     def run(self, command: str, binary: Path | None = None) -> subprocess.CompletedProcess[str]:
-        """`< FILE` at the end of the command names its input. `until` before it repeats it until it succeeds."""
+        """`< FILE` at the end of the command names its input. `until` and `~` are as in commands.txt."""
         if command.startswith("until "):
-            command = command.removeprefix("until ")
-            eventually(f"the exit code of `{command}`", lambda: self.run(command, binary).returncode, 0, 60)
+            command, _, text = command.removeprefix("until ").partition(" ~ ")
+
+            def other_output() -> str | None:
+                result = self.run(command, binary)
+                return None if result.returncode == 0 and text in result.stdout else result.stderr + result.stdout
+
+            eventually(f"the output of `{command}`", other_output, None, 60)
         line, _, file = command.partition(" < ")
         if self.source:
             line = line.replace("$source", self.source.bootstrap)

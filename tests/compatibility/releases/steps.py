@@ -8,10 +8,10 @@ from pathlib import Path
 from harness import releases
 
 Facts = dict[str, set[str]]
-"""What a binary offers, by subject. The new binary must offer everything that a release does."""
+"""What a binary offers, by subject. The new binary must offer everything that the latest release does."""
 
 
-def read_steps(file: str, release: str) -> Iterator[tuple[str, str, str]]:
+def read_steps(file: str, release: str = releases.COMMITS[-1]) -> Iterator[tuple[str, str, str]]:
     """Yields the name, the first word and the rest of each line that applies to a release."""
     for number, line in enumerate(Path(__file__).with_name(file).read_text().splitlines(), 1):
         first, _, rest = line.partition(" ")
