@@ -8,13 +8,11 @@ from pathlib import Path
 from confluent_kafka import ElectionType, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
 from harness import compacted, moves
-from harness.brokers import ottla_binary
 from harness.cluster import Cluster
 from harness.compacted import PASSES, WAIT_SECONDS, WRITTEN, Record
 from harness.routes import Routes
 from harness.table import eventually, expect
 
-from . import level
 from .records import REPLICAS, Settings
 from .repair import BLOCK, MENDED, flip, say
 
@@ -24,7 +22,6 @@ SLOWLY = str(12 << 20)
 SMALL = KEYS * VALUE_BYTES + 2 * SEGMENT_BYTES
 """The table, its indexes, and the Raft segment that a follower keeps."""
 THREADS = 3
-UPGRADE = "`ottla cluster upgrade`"
 
 
 class Table:
@@ -162,40 +159,6 @@ def run(home: Path, port: int, settings: Settings) -> bool:
         table.led_by_each()
         table.damaged()
         clean_many(cluster, settings)
-        return True
-    finally:
-        cluster.remove()
-
-
-def run_old(home: Path, port: int, settings: Settings) -> bool:
-    """Compacted topics that the released version (--old) has written are cleaned once the level is raised."""
-    assert settings.old, "the released binary is named by --old"
-    cluster = Cluster(home, port=port)
-    for broker in cluster.brokers.values():
-        broker.binary = settings.old
-    try:
-        cluster.start()
-        policies = {"table": "compact", "window": "compact,delete"}
-        tables = [Table(cluster, settings, topic, cleanup_policy=policy) for topic, policy in policies.items()]
-        for table in tables:
-            table.write()
-        for broker in cluster.brokers.values():
-            broker.stop()
-            broker.binary = None
-        cluster.start()
-        for table in tables:
-            table.leader()
-            eventually("what it waits for", lambda it=table: it.status().get("waits_for"), UPGRADE, WAIT_SECONDS)
-            refusal = moves.ottla(cluster, 1, "topic", "compact", table.topic, seconds=WAIT_SECONDS)
-            expect(f"`topic compact`, which says {refusal.text!r}", (refusal.code, UPGRADE in refusal.text), (1, True))
-            table.holds("before the level is raised", table.written)
-        expect("cleaned segments before the level is raised", list(home.rglob("cleaned")), [])
-        level.upgrade(cluster.brokers[1], ottla_binary(), 0, level.RAISED, "--apply")
-        for table in tables:
-            eventually("cleaned unasked", lambda it=table: it.status().get("cleaned_end", 0) > 0, True, WAIT_SECONDS)
-            compacted.compact(cluster.bootstrap, table.topic)
-            table.is_cleaned("after the level is raised")
-            table.led_by_each()
         return True
     finally:
         cluster.remove()

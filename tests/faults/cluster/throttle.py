@@ -2,33 +2,21 @@
 
 from __future__ import annotations
 
-import subprocess
-
-from harness.brokers import Ottla, ottla_binary
+from harness.brokers import Ottla
 from harness.cluster import Cluster
 from harness.measure import run_ottla
-from harness.table import eventually, expect
+from harness.table import eventually
 
-DEFAULT_FROM = 10
-"""The first cluster version with a default throttle."""
 RATE = 40_000_000
 SET = ("broker", "config", "set", f"leader.replication.throttled.rate={RATE}")
 PATIENCE = 60.0
 
 
-def is_refused(at: Ottla) -> None:
-    """A broker of this version must refuse the default, and name the command that enables it."""
-    command = [str(ottla_binary()), *SET, "--brokers", at.bootstrap]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
-    expect(f"a default throttle: {done.stderr!r}", (done.returncode, "ottla cluster upgrade" in done.stderr), (1, True))
+def await_applied(broker: Ottla) -> None:
+    def is_applied() -> bool:
+        return any("set the replication throttle" in line and str(RATE) in line for line in broker.log().splitlines())
 
-
-def times_applied(broker: Ottla) -> int:
-    return sum("set the replication throttle" in line and str(RATE) in line for line in broker.log().splitlines())
-
-
-def await_applied(broker: Ottla, before: int = 0) -> None:
-    eventually("the broker applies the default throttle", lambda: times_applied(broker) > before, True, PATIENCE)
+    eventually("the broker applies the default throttle", is_applied, True, PATIENCE)
 
 
 def can_be_set(cluster: Cluster) -> None:

@@ -5,24 +5,14 @@ from __future__ import annotations
 import subprocess
 
 from harness.archives import FAST, Prefix, wait_owned
-from harness.brokers import Ottla, ottla_binary
+from harness.brokers import ottla_binary
 from harness.cluster import Cluster
 from harness.measure import run_ottla
 from harness.stores import Directory
-from harness.table import expect
 
-STORAGE_FROM = 9
-"""The first cluster version with tiered storage and backups."""
 TOPIC = "tiered"
 CREATE = ("topic", "create", TOPIC, "--partitions", "1", "--config", "remote.storage.enable=true")
 PATIENCE = 60.0
-
-
-def is_refused(at: Ottla) -> None:
-    """A broker of this version must refuse a tiered topic, and name the command that enables it."""
-    command = [str(ottla_binary()), *CREATE, "--brokers", at.bootstrap]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
-    expect(f"a tiered topic: {done.stderr!r}", (done.returncode, "ottla cluster upgrade" in done.stderr), (1, True))
 
 
 def can_be_enabled(cluster: Cluster) -> None:

@@ -15,6 +15,7 @@ from harness.brokers import Ottla, ottla_binary
 from harness.cluster import Cluster
 from harness.commits import Groups
 from harness.load import UNACKED, Ledger
+from harness.migration import IN_USE
 from harness.routes import Routes
 from harness.table import expect
 from harness.wire import EARLIEST, LATEST
@@ -29,8 +30,6 @@ PROTOCOLS = ("classic", "consumer")
 KEPT = "kept-{}"
 WRITTEN, TRIMMED = 10, 4
 WORK_SECONDS = 60.0
-REWORDED_FROM = 10
-"""The cluster version of the first release with the present wording of a refused data directory."""
 CUT_TAIL = ("cut an unsynced tail", "truncated an unsynced tail")
 DAMAGED = (
     "is damaged",
@@ -61,7 +60,7 @@ class Kept:
 
 class Upgrade(Rounds):
     """Brokers of a released version (--old) are replaced one by one by this one, and back, several times, and forward
-    again. Then the cluster version is raised, and the released version is refused. The load never stops."""
+    again. The load never stops."""
 
     def __init__(self, cluster: Cluster, settings: Settings) -> None:
         assert settings.old, "the released binary is named by --old"
@@ -69,20 +68,12 @@ class Upgrade(Rounds):
         self.kept: list[Kept] = []
         self.wrong: list[str] = []
         self.groups: list[Groups] = []
-        self.queue: QueueLoad | None = None
-        self.number = 0
-        self.jobs = 0
-        """The number of records that a share group has accepted."""
-        self.kept_out = False
-        """Whether the released version has met the directory of a crash: every run has that once at least."""
         for broker in cluster.brokers.values():
             broker.binary = settings.old
 
     def start(self) -> None:
         super().start()
-        self.level = level.format_of(self.cluster.brokers[1]) % level.IN_USE
-        # The first release has no write-ahead log and no transactions. Later ones bootstrap at a higher level.
-        self.is_first_release = self.level == 1
+        level.has_formats(self.cluster, level.NEWEST, "of the release, which must support rolling upgrades")
         bootstrap = self.cluster.bootstrap
         with Routes(bootstrap) as routes:
             routes.create_topic(READ, READ_PARTITIONS, REPLICAS)
@@ -90,23 +81,16 @@ class Upgrade(Rounds):
         self.groups = [Groups(bootstrap, READ, READ_PARTITIONS, GROUPS, MEMBERS, protocol) for protocol in PROTOCOLS]
         for groups in self.groups:
             groups.start()
-        if self.level >= level.QUEUES_FROM:
-            self.queue = QueueLoad(bootstrap)
-
-    @property
-    def replacements(self) -> int:
-        """The number of rounds that replace a broker's binary. The last pass leaves this build on every broker."""
-        return (self.settings.rounds * 2 + 1) * len(self.cluster.ids)
+        self.queue = QueueLoad(bootstrap)
 
     @property
     def count(self) -> int:
-        """If there is a higher cluster version, one more round raises it, and then each broker restarts."""
-        return self.replacements + (1 + len(self.cluster.ids) if self.level < level.NEWEST else 0)
+        """Each round replaces a broker's binary. The last pass leaves this build on every broker."""
+        return (self.settings.rounds * 2 + 1) * len(self.cluster.ids)
 
     def round(self, number: int) -> None:
-        self.number = number
         super().round(number)
-        if number == self.replacements - len(self.cluster.ids):
+        if number == self.count - len(self.cluster.ids):
             self.scan_under_load("rolled back")
 
     def victim(self, number: int, _leaders: dict[int, int]) -> int:
@@ -115,94 +99,23 @@ class Upgrade(Rounds):
     def strike(self, victim: int) -> str:
         broker = self.cluster.brokers[victim]
         promised = [groups.promised() for groups in self.groups]
-        if self.number <= self.replacements:
-            what = self.replace(broker)
-        elif self.number == self.replacements + 1:
-            what = self.raise_cluster_version(broker)
-        else:
-            what = self.refuse_rollback(broker, killed=victim % 2 == 0)
+        what = self.replace(broker)
         for groups, acked in zip(self.groups, promised, strict=True):
             self.wrong += groups.judge(acked)
-        if self.queue:
-            self.queue.await_progress()
+        self.queue.await_progress()
         return what
 
     def replace(self, broker: Ottla) -> str:
         """Restart a broker with the other binary."""
         # A killed broker reads its logs back entry by entry, a stopped one its checkpoints.
-        killed = self.draw.random() < 0.5 or (self.is_first_release and not (broker.binary or self.kept_out))
+        killed = self.draw.random() < 0.5
         broker.kill() if killed else broker.stop()
-        if killed and not broker.binary and self.is_first_release:
-            level.crash_keeps_out(broker, self.settings.old)
-            self.kept_out = True
-            broker.start()
-            broker.stop()
-        in_use = level.IN_USE if killed and not self.is_first_release else 0
-        expect("format between two versions", level.format_of(broker), self.level + in_use)
-        self.other_version(broker)
+        expect("format between two versions", level.format_of(broker), level.NEWEST + (IN_USE if killed else 0))
+        broker.binary = None if broker.binary else self.settings.old
         self.back_at = time.monotonic()
         ready = broker.start()
         self.work()
-        if not broker.binary and self.is_first_release:
-            # A transactional client must not make this version write what the released one cannot read.
-            level.has_no_transactions(broker)
-        if not broker.binary and self.level < level.QUEUES_FROM:
-            level.has_no_queues(broker)
-        if not broker.binary and self.level < registry.SCHEMAS_FROM:
-            registry.has_closed_ports(broker)
-        is_mixed = any(other.binary for other in self.cluster.brokers.values())
-        if not broker.binary and is_mixed and self.level < level.NEWEST:
-            too_old = f"which supports cluster versions up to {self.level}: upgrade it first"
-            level.upgrade(broker, ottla_binary(), 1, too_old, "--apply")
         return f"{'killed' if killed else 'stopped'}, {self.version(broker)} ready in {ready:.0f} ms"
-
-    def raise_cluster_version(self, broker: Ottla) -> str:
-        """Raise the cluster version through this broker, without a restart."""
-        level.upgrade(broker, ottla_binary(), 0, level.READY)
-        level.has_formats(self.cluster, self.level, "before the cluster version is raised")
-        if self.level < level.QUEUES_FROM:
-            for upgraded in self.cluster.brokers.values():
-                level.has_no_queues(upgraded)
-        if self.level < registry.SCHEMAS_FROM:
-            registry.has_no_validation(broker)
-        if self.level < tiering.STORAGE_FROM:
-            tiering.is_refused(broker)
-        if self.level < throttle.DEFAULT_FROM:
-            throttle.is_refused(broker)
-        self.back_at = time.monotonic()
-        level.upgrade(broker, ottla_binary(), 0, level.RAISED, "--apply")
-        level.has_formats(self.cluster, level.NEWEST, "after the cluster version is raised")
-        throttle.can_be_set(self.cluster)
-        self.work()
-        self.use_queue()
-
-        newcomer = self.cluster.make(max(self.cluster.ids) + 1)
-        try:
-            level.refused(newcomer, self.settings.old, level.NOT_TAKEN_IN)
-        finally:
-            newcomer.remove()
-        return f"cluster version raised to {level.NEWEST}"
-
-    def refuse_rollback(self, broker: Ottla, killed: bool) -> str:
-        """The released version must refuse an upgraded data directory, which this build must then still open."""
-        broker.kill() if killed else broker.stop()
-        stored = level.NEWEST + (level.IN_USE if killed else 0)
-        # The first release does not know the write-ahead log's marker, so it reports the number as it is stored.
-        reported = stored if self.is_first_release else level.NEWEST
-        verb = "supports" if self.level >= REWORDED_FROM else "knows"
-        refusal = f"the data directory has format {reported}; this binary {verb} formats up to {self.level}"
-        level.refused(broker, self.settings.old, refusal)
-        expect("format after a refused rollback", level.format_of(broker), stored)
-
-        throttled = throttle.times_applied(broker)
-        self.back_at = time.monotonic()
-        ready = broker.start()
-        throttle.await_applied(broker, throttled)
-        self.work()
-        self.use_queue()
-        if self.level < registry.SCHEMAS_FROM:
-            registry.has_closed_ports(broker)
-        return f"{'killed' if killed else 'stopped'}, rollback refused, ready in {ready:.0f} ms"
 
     def scan_under_load(self, when: str) -> None:
         """Read the whole topic while the producers continue. It must contain every record acknowledged so far."""
@@ -216,11 +129,6 @@ class Upgrade(Rounds):
         verdict = check.judge(Ledger(offsets, acked), held)
         print(f"{clock()} {when}: {verdict}", flush=True)
         self.wrong += verdict.examples
-
-    def other_version(self, broker: Ottla) -> None:
-        broker.binary = None if broker.binary else self.settings.old
-        if self.level < registry.SCHEMAS_FROM:
-            registry.use_default_ports(broker)
 
     @staticmethod
     def version(broker: Ottla) -> str:
@@ -240,10 +148,6 @@ class Upgrade(Rounds):
         self.write(made)
         self.kept.append(made)
         self.known()
-
-    def use_queue(self) -> None:
-        level.has_queues(self.cluster, self.jobs)
-        self.jobs += 1
 
     def write(self, made: Kept) -> None:
         """Write some records as a new producer, and delete the first ones."""
@@ -278,8 +182,7 @@ class Upgrade(Rounds):
         for groups in self.groups:
             self.wrong += groups.finish() + groups.judge(groups.promised())
             groups.close()
-        if self.queue:
-            self.wrong += self.queue.finish()
+        self.wrong += self.queue.finish()
         passed = super().finish()
         for broker in self.cluster.brokers.values():
             broker.kill()
@@ -289,7 +192,7 @@ class Upgrade(Rounds):
         for broker in self.cluster.brokers.values():
             level.upgrade(broker, ottla_binary(), 0, level.NOTHING)
         level.has_transactions(self.cluster)
-        self.use_queue()
+        level.has_queues(self.cluster)
         verdict = check.judge(self.load.ledger, check.scan(self.cluster.bootstrap, TOPIC, self.partitions))
         print(f"\n{clock()} all restarted at once: {verdict}")
         registry.has_registry(self.cluster)

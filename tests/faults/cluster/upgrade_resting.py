@@ -32,7 +32,7 @@ class UpgradeResting(Upgrade):
 
     def round(self, number: int) -> None:
         # The second broker of a pass restarts among one broker of each version.
-        if number <= self.replacements and number % len(self.cluster.ids) == 2:
+        if number % len(self.cluster.ids) == 2:
             self.quiet.wait_resting()
         super().round(number)
         self.quiet.write()

@@ -18,7 +18,8 @@ from harness.table import eventually, expect
 from harness.wire import Wire, batch_of
 from power_cut import Machine, has_valid_frame
 
-RELEASE = "1dd9cb9"
+OLDER_RELEASE = "1dd9cb9"
+"""Its directories migrate, so the replay precedes a raise of the cluster version."""
 TOPIC, PARTITIONS = "burst", 4
 # The two files have room for 2,046.
 FRAMES = 2000
@@ -28,20 +29,20 @@ STOP_SECONDS = 2
 
 
 def the_release_replays_this_build(context: Context) -> None:
-    release = releases.binary(RELEASE)
+    release = releases.binary("latest")
     broker, values = cut_with_full_wal(context, creator=release, writer=None)
     expect_replay(broker, release, values)
 
 
-def this_build_replays_the_release(context: Context) -> None:
-    release = releases.binary(RELEASE)
+def this_build_replays_an_older_release(context: Context) -> None:
+    release = releases.binary(OLDER_RELEASE)
     broker, values = cut_with_full_wal(context, creator=release, writer=release)
     expect_replay(broker, None, values)
 
 
-def the_release_refuses_a_newer_cluster_version(context: Context) -> None:
+def an_older_release_refuses_a_newer_cluster_version(context: Context) -> None:
     broker, values = cut_with_full_wal(context, creator=None, writer=None)
-    level.refused(broker, releases.binary(RELEASE), f"has format {level.NEWEST}; this binary supports formats up to")
+    level.refused(broker, releases.binary(OLDER_RELEASE), level.TOO_NEW)
     expect_replay(broker, None, values)
 
 

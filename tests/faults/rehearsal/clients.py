@@ -46,7 +46,7 @@ from .history import (
     add_order,
     region,
 )
-from .sites import PATIENCE_SECONDS, Site, wait_for
+from .sites import PATIENCE_SECONDS, RACKS, Site, wait_for
 
 SCHEMA = json.dumps({"type": "record", "name": "Order", "fields": [{"name": "items", "type": "bytes"}]})
 SCHEMA_ID, ORDER_BYTES = 1, 1000
@@ -54,7 +54,7 @@ ORDER_PREFIX = struct.pack(">bi", 0, SCHEMA_ID) + uvarint(2 * ORDER_BYTES)
 TICK_SECONDS = 0.2
 PER_TICK = {ORDERS: 4, JOBS: 1}
 """Records for each partition."""
-POISON_EVERY = 1501
+POISON_EVERY, POISONS = 1501, (FAILS, CRASHES)
 ACTIVITIES = [
     *(f"produce {topic}-{partition}" for topic in PER_TICK for partition in range(PARTITIONS[topic])),
     *(f"{verb} {ORDERS}-{partition}" for verb in ("bill", "total") for partition in range(PARTITIONS[ORDERS])),
@@ -89,9 +89,6 @@ def read_topic(config: dict, topic: str, count: int = 0) -> Iterator[Message]:
 class Clients:
     def __init__(self, site: Site, history: History, seed: int) -> None:
         self.site, self.history, self.draw = site, history, random.Random(seed)
-        self.poisons, self.racks = [FAILS], [""]
-        self.has_old_brokers = False
-        """Whether a broker runs 0.2.0."""
         self.sequences: Counter[tuple[str, int]] = Counter()
         self.producing, self.consuming = threading.Event(), threading.Event()
         self.threads: dict[threading.Event, list[Future]] = {}
@@ -153,11 +150,6 @@ class Clients:
         logging.getLogger(name).error("%s", error)
         self.history.errors[f"{name}: {error.name()}"] += 1
 
-    def lost_position(self, name: str, error: KafkaError) -> None:
-        """Restarts the application, if a broker of 0.2.0 may have made it see a truncation."""
-        assert self.has_old_brokers, f"{name} has lost its position: {error}"
-        raise KafkaException(error)
-
     def lifetime(self) -> Iterator[None]:
         """Applications restart every few minutes, and so depend on what the cluster has stored."""
         end = time.monotonic() + self.draw.uniform(60, 240)
@@ -167,8 +159,8 @@ class Clients:
     def records(self, name: str, messages: list[Message]) -> list[Record]:
         for message in messages:
             if message.error():
-                if message.error().code() == KafkaError._AUTO_OFFSET_RESET:
-                    self.lost_position(name, message.error())
+                is_reset = message.error().code() == KafkaError._AUTO_OFFSET_RESET
+                assert not is_reset, f"{name} has lost its position: {message.error()}"
                 self.failed(name, message.error())
         return [Record.of(message) for message in messages if not message.error()]
 
@@ -185,7 +177,7 @@ class Clients:
                     key = f"{partition}-{self.sequences[topic, partition]}"
                     if topic == JOBS:
                         turn, rest = divmod(self.history.sent[JOBS], POISON_EVERY)
-                        key += f"-{HEALTHY if rest else self.poisons[turn % len(self.poisons)]}"
+                        key += f"-{HEALTHY if rest else POISONS[turn % len(POISONS)]}"
                     value = ORDER_PREFIX + self.draw.randbytes(ORDER_BYTES)
                     headers = {"region": region(key)}
                     producer.produce(topic, value, key, partition, on_delivery=delivered, headers=headers)
@@ -226,7 +218,8 @@ class Clients:
 
     def bill(self) -> None:
         """A member of a consumer group, which reads from its own rack."""
-        group = {"group.id": BILLING, "group.protocol": "consumer", "client.rack": self.draw.choice(self.racks)}
+        rack = self.draw.choice(sorted(set(RACKS.values())))
+        group = {"group.id": BILLING, "group.protocol": "consumer", "client.rack": rack}
         with closing(Consumer(self.config("bill") | READER | group | {"auto.offset.reset": "earliest"})) as consumer:
             consumer.subscribe([ORDERS])
             for _ in self.lifetime():
@@ -254,9 +247,7 @@ class Clients:
     def total(self) -> None:
         """The exactly-once pipeline. Its only state is the compacted topic, and it ends with an open transaction."""
         config = self.config("total")
-        # Brokers of 0.2.0 need this: see "Coordinator failover" in docs/guides/transactions.md.
-        idle = {"connections.max.idle.ms": 10_000}
-        producer = Producer(config | idle | {"transactional.id": PIPELINE, "transaction.timeout.ms": 30_000})
+        producer = Producer(config | {"transactional.id": PIPELINE, "transaction.timeout.ms": 30_000})
         producer.init_transactions(PATIENCE_SECONDS)
         totals = {it.key().decode(): it.value() for it in read_topic(config, TOTALS)}
 
@@ -281,8 +272,7 @@ class Clients:
                 if not orders:
                     continue
                 for order in orders:
-                    if order.offset < ends.get(order.partition, 0):
-                        self.lost_position("total", KafkaError(KafkaError._LOG_TRUNCATION, f"{order} came twice"))
+                    assert order.offset >= ends.get(order.partition, 0), f"total has read {order} twice"
                     ends[order.partition] = order.offset + 1
                 producer.begin_transaction()
                 for order in orders:

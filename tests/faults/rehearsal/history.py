@@ -150,4 +150,4 @@ class History:
     messages_received: list[int] = field(default_factory=list)
     transactions: transactions.History | None = None
     started: dict[str, float] = field(default_factory=dict)
-    """When each activity began that needs the newest cluster version."""
+    """When each activity began that was added after the upgrade."""

@@ -75,7 +75,7 @@ class Site(Cluster):
         return f"127.0.0.1:{self.port + 300 + number}"
 
     def open_amqp_port(self, number: int) -> None:
-        """Takes effect at the broker's next start. Earlier releases reject the key."""
+        """Takes effect at the broker's next start."""
         self.brokers[number].configure(amqp_listen=self.amqp_address(number))
 
     def rack(self, number: int) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
 import time
 from contextlib import ExitStack
 from pathlib import Path
@@ -14,7 +13,6 @@ from harness.stores import Proxy, SeaweedFS
 from . import observer
 from .clients import SCHEMA, Clients
 from .history import (
-    CRASHES,
     DEAD_LETTERS,
     INTERNAL_TOPICS,
     JOBS,
@@ -67,8 +65,9 @@ class Story:
         say("starting the last release")
         primary = self.primary
         primary.cli = release
-        for broker in primary.brokers.values():
+        for number, broker in primary.brokers.items():
             broker.binary = release
+            primary.open_amqp_port(number)
         primary.start()
         primary.wait_until_succeeds("cluster storage")
         for user in map(primary.user, ("shop", "link")):
@@ -83,7 +82,6 @@ class Story:
             primary.run(f"topic create {topic} --partitions {PARTITIONS[topic]} {SEGMENTS} {options}")
         primary.run(f"queue create {WORKERS} --topic {JOBS} --dead-letter {DEAD_LETTERS}")
         primary.cli = None
-        self.clients.has_old_brokers = b" 0.2." in subprocess.check_output([release, "--version"])
         self.transactions.start(f"{SEGMENTS} {TIERED}")
         self.clients.start()
         self.clients.wait_progress()
@@ -99,25 +97,14 @@ class Story:
                 primary.run(f"cluster can-stop {number} --wait")
                 broker.stop()
                 broker.binary = binary
-                if direction == "forward again":
-                    primary.open_amqp_port(number)
                 broker.start()
                 self.clients.wait_progress()
             primary.wait_until_succeeds("cluster status")
             self.transactions.wait_progress()
-        self.clients.has_old_brokers = False
-        say(primary.run("cluster upgrade --apply").strip())
-        # As in a new queue. Otherwise, a crashed worker's partitions wait until its session expires.
-        primary.wait_until_succeeds(f"queue config {WORKERS} --set share.assignment.mode=all")
-        # Older cluster versions may dead-letter the jobs that a crashing worker holds beside the poison.
-        self.clients.poisons.append(CRASHES)
-        # As the changelog advises, because 0.2.0 brokers can stall a consumer that has a rack.
-        self.clients.racks = sorted(set(RACKS.values()))
         primary.wait_balanced()
         self.history.incidents.append(Incident("upgrade", primary.ids, began, ended=time.time(), healed=time.time()))
 
     def add_features(self) -> None:
-        """Starts to use what needs the newest cluster version."""
         say("adding a table, and a tenant with a view and an AMQP queue")
         primary, admin = self.primary, self.primary.user(TENANT_ADMIN)
         primary.run(f"topic alter {ORDERS} --set ottla.table.enable=true --set ottla.table.commit.ms=10s")

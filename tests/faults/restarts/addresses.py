@@ -116,11 +116,7 @@ def new_broker_reaches_old_ones(fixture: Fixture) -> None:
 
 
 def old_broker_reaches_new_ones(fixture: Fixture) -> None:
-    """The old broker keeps its wrong connections until it restarts. After that the cluster must be whole."""
     cluster = MovingCluster(fixture, old_ids=(1,))
     cluster.move({2: 3, 3: 2})
     cluster.update_names(2, 3)
-
-    cluster.cluster.brokers[1].stop()
-    cluster.cluster.start(1)
     cluster.verify()

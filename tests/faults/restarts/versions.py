@@ -91,10 +91,6 @@ def failed_start_after_a_crash(fixture: Fixture) -> None:
         append(broker, offset)
         broker.kill()
         fail_to_start(broker, fixture.port(kind, 1))
-        try:
-            start_with(broker, fixture.old)
-        except BrokerFailed as failure:
-            expect("the old release refuses the format", "the data directory has format" in str(failure), True)
-            start_with(broker, None)
+        start_with(broker, fixture.old)
         append(broker, offset + 1)
         broker.stop()

@@ -1,24 +1,17 @@
-"""A cluster under load keeps its prefix and its backup through an upgrade from the last release without leases."""
+"""A cluster under load keeps its prefix and its backup through a migration from the last release without leases."""
 
 from __future__ import annotations
 
 import shutil
 from pathlib import Path
 
-from harness import compacted, releases, stores
+from harness import compacted, migration, releases, stores
 from harness.archives import PATIENCE_SECONDS, Prefix, wait_owned
 from harness.table import eventually, expect
-from testbed import Testbed, back_up, create_tiered, expect_in, failure, ottla, storage_status
+from testbed import Testbed, back_up, create_tiered, ottla, storage_status
 from workload import EVENTS, PARTITIONS, TABLE, Workload
 
 RELEASE = "1dd9cb9"
-NEW_FEATURES = (
-    ("erase", "--deleted", "--yes"),
-    ("erase", "--unknown", "--yes"),
-    ("verify", "--accept-loss"),
-    ("restore", "--topic", "gone", "--deleted"),
-    ("restore", "--topic", EVENTS, "--as", "copy", "--backup", "-1s"),
-)
 
 
 class Upgrade:
@@ -54,38 +47,36 @@ class Upgrade:
             self.load.rejoin(number)
             self.uploads_continue()
         compacted.compact(self.bootstrap, TABLE)
-        expect("the generation", self.prefix.generation(), 1)
+        expect("the generation", self.prefix.generation(), 2)
 
-    def forward(self) -> None:
-        self.roll(None)
+    def migrate(self) -> None:
+        for broker in self.cluster.brokers.values():
+            broker.stop()
+            broker.binary = None
+            migration.accept(broker, "bucket")
+        self.cluster.start()
+        for broker in self.cluster.brokers.values():
+            migration.accept(broker)
+        eventually("the generation", self.prefix.generation, 2, PATIENCE_SECONDS)
+        self.load.advance()
+        self.uploads_continue()
 
-    def new_features_are_refused(self) -> None:
-        for arguments in NEW_FEATURES:
-            expect_in(failure(self.bootstrap, "cluster", *arguments), "ottla cluster upgrade")
-
-    def release_restores_the_backup(self) -> None:
+    def latest_release_restores_the_backup(self) -> None:
         end = self.load.end
         back_up(self.bootstrap)
         ottla(self.bootstrap, "cluster", "verify", "--deep")
-        expect("leases and second copies", [it for it in self.prefix.sizes() if "." in it or "owner/" in it][1:], [])
         broker = self.testbed.broker("drill", self.settings)
-        broker.binary = self.release
+        broker.binary = releases.binary("latest")
         broker.start()
         ottla(broker.bootstrap, "cluster", "restore")
         self.load.check(broker.bootstrap, end)
         broker.stop()
 
-    def back(self) -> None:
-        self.roll(self.release)
+    def back_to_the_latest_release(self) -> None:
+        self.roll(releases.binary("latest"))
 
     def forward_again(self) -> None:
         self.roll(None)
-
-    def raise_cluster_version(self) -> None:
-        ottla(self.bootstrap, "cluster", "upgrade", "--apply")
-        eventually("the generation", self.prefix.generation, 2, PATIENCE_SECONDS)
-        self.load.advance()
-        self.uploads_continue()
 
     def deletions_are_not_delayed(self) -> None:
         expect("storage.keep_deleted", storage_status(self.bootstrap)["keep_deleted_ms"], None)
@@ -106,7 +97,7 @@ class Upgrade:
         original, copy = (self.testbed.broker(it, prefix.store.settings(prefix.name)) for it in ("original", "copy"))
         original.binary = copy.binary = self.release
         original.start()
-        wait_owned(original.bootstrap)
+        wait_owned(original.bootstrap, self.release)
         for topic in (EVENTS, "other"):
             create_tiered(original.bootstrap, topic)
             compacted.write(original.bootstrap, topic, [(b"key", b"shared")])
@@ -115,9 +106,9 @@ class Upgrade:
         shutil.copytree(original.data_dir, copy.data_dir)
 
         original.binary = None
+        migration.accept(original, "bucket")
         original.start()
         wait_owned(original.bootstrap)
-        ottla(original.bootstrap, "cluster", "upgrade", "--apply")
         compacted.write(original.bootstrap, EVENTS, [(b"key", b"original")])
         back_up(original.bootstrap)
         original.stop()
@@ -139,5 +130,5 @@ class Upgrade:
 def run(testbed: Testbed) -> None:
     it = Upgrade(testbed)
     testbed.steps(it.old_copy_is_fenced)
-    before = (it.forward, it.new_features_are_refused, it.release_restores_the_backup, it.back, it.forward_again)
-    testbed.steps(it.start, *before, it.raise_cluster_version, it.deletions_are_not_delayed, it.restore)
+    rolls = (it.latest_release_restores_the_backup, it.back_to_the_latest_release, it.forward_again)
+    testbed.steps(it.start, it.migrate, *rolls, it.deletions_are_not_delayed, it.restore)

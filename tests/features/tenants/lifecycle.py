@@ -1,4 +1,4 @@
-"""Tenants through restarts, health checks, deletion and an upgrade."""
+"""Tenants through restarts, health checks, deletion and a migration."""
 
 from __future__ import annotations
 
@@ -144,20 +144,16 @@ class Lifecycle:
 
         wait("the prefixes in use", prefixes, {it["namespace"] for it in self.site.tenants().values()})
 
-    def older_cluster_version(self) -> None:
+    def after_a_migration(self) -> None:
         self.site.kill()
         site = Site(self.testbed, "old", 1)
-        broker, create = site.brokers[1], ("tenant", "create", "acme", "--admin", "ann")
+        broker = site.brokers[1]
         broker.binary = releases.binary(BEFORE_TENANTS)
         site.start()
         site.operator.write("orders", [site.operator.mark])
-        site.operator.ottla(*create, code=1)
         broker.stop()
         broker.binary = None
         site.start()
-        for command in (create, ("view", "create", "all", "--from", "orders")):
-            expect_in(site.operator.ottla(*command, code=1), "ottla cluster upgrade")
-        site.operator.ottla("cluster", "upgrade", "--apply")
         site.tenant("acme").expect_empty()
         expect("the earlier records", site.operator.read("orders"), [site.operator.mark])
 
@@ -170,4 +166,4 @@ def run(testbed: Testbed) -> None:
             testbed.steps(it.connections_end)
             testbed.steps(it.inherits_nothing, it.restart_after_deletion, it.nothing_is_left)
         testbed.steps(it.health)
-    testbed.steps(it.older_cluster_version)
+    testbed.steps(it.after_a_migration)
