@@ -1,14 +1,15 @@
 //! Validates signed JSON Web Tokens (RFC 7519) against public keys (RFC 7517). Error messages never
 //! include the token.
 
+mod provider;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD_INDIFFERENT as BASE64;
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Validation};
 use ottla_base::ids::Timestamp;
 use ottla_config::Oauth;
 use ottla_state::access::is_plain_name;
-use ring::signature::{
-    self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
-};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -37,13 +38,6 @@ struct Key {
     e: String,
     x: String,
     y: String,
-}
-
-#[derive(Deserialize)]
-struct Header {
-    alg: String,
-    kid: Option<String>,
-    crit: Option<serde::de::IgnoredAny>,
 }
 
 /// The reason why a token was rejected.
@@ -111,95 +105,64 @@ impl KeySet {
         rules: &Oauth,
         now: Timestamp,
     ) -> Result<Claims, TokenError> {
-        let malformed = || TokenError::Invalid("is no signed JWT");
-        let (signed, signature) = token
-            .rsplit_once('.')
-            .filter(|_| token.len() <= TOKEN_BYTES_MAX)
-            .ok_or_else(malformed)?;
-        let (header, claims) = signed.split_once('.').ok_or_else(malformed)?;
-        let decode = |part: &str| BASE64.decode(part).map_err(|_| malformed());
-        let header: Header = serde_json::from_slice(&decode(header)?).map_err(|_| malformed())?;
+        let malformed = TokenError::Invalid("is not signed, or is not a JWT");
+        let header = (token.len() <= TOKEN_BYTES_MAX).then(|| jsonwebtoken::decode_header(token));
+        let Some(Ok(header)) = header else {
+            return Err(malformed);
+        };
         if header.crit.is_some() {
             return Err(TokenError::Invalid("has critical extensions"));
         }
+        // An attacker could use the public key as the shared secret.
+        if header.alg.family() == AlgorithmFamily::Hmac {
+            return Err(TokenError::Invalid(
+                "is not signed with a public key's algorithm",
+            ));
+        }
 
-        let algorithm = Algorithm::by_name(&header.alg).ok_or(TokenError::Invalid(
-            "is not signed with a public key's algorithm",
-        ))?;
         let mut keys = self
             .usable
             .iter()
             .filter(|key| header.kid.is_none() || key.kid == header.kid)
             .peekable();
         keys.peek().ok_or(TokenError::UnknownKey)?;
-        let signature = decode(signature)?;
-        let mut keys = keys.filter(|key| key.alg.as_ref().is_none_or(|alg| *alg == header.alg));
-        if !keys.any(|key| {
-            algorithm
-                .verify(key, signed.as_bytes(), &signature)
-                .is_some()
-        }) {
-            return Err(TokenError::WrongSignature);
-        }
-        check_claims(
-            &serde_json::from_slice(&decode(claims)?).map_err(|_| malformed())?,
-            rules,
-            now,
-        )
-    }
-}
-
-/// A supported signature algorithm. `none` and the shared-secret (HMAC) algorithms are excluded,
-/// because an attacker could use the public key as the secret.
-enum Algorithm {
-    Rsa(&'static RsaParameters),
-    Curve(&'static str, &'static dyn VerificationAlgorithm),
-}
-
-impl Algorithm {
-    fn by_name(name: &str) -> Option<Self> {
-        Some(match name {
-            "RS256" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
-            "RS384" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
-            "RS512" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA512),
-            "PS256" => Self::Rsa(&signature::RSA_PSS_2048_8192_SHA256),
-            "PS384" => Self::Rsa(&signature::RSA_PSS_2048_8192_SHA384),
-            "PS512" => Self::Rsa(&signature::RSA_PSS_2048_8192_SHA512),
-            "ES256" => Self::Curve("P-256", &signature::ECDSA_P256_SHA256_FIXED),
-            "ES384" => Self::Curve("P-384", &signature::ECDSA_P384_SHA384_FIXED),
-            "EdDSA" => Self::Curve("Ed25519", &signature::ED25519),
-            _ => return None,
-        })
-    }
-
-    fn verify(&self, key: &Key, message: &[u8], signature: &[u8]) -> Option<()> {
-        let bytes = |text: &str| BASE64.decode(text).ok();
-        // Strip leading zeros, because Java prepends a sign byte.
-        let number = |text: &str| {
-            Some(
-                bytes(text)?
-                    .into_iter()
-                    .skip_while(|byte| *byte == 0)
-                    .collect::<Vec<_>>(),
-            )
-        };
-        match (self, &*key.kty) {
-            (Self::Rsa(parameters), "RSA") => RsaPublicKeyComponents {
-                n: number(&key.n)?,
-                e: number(&key.e)?,
+        // The library would read the system's clock, and knows only the standard claims.
+        let mut validation = Validation::new(header.alg);
+        validation.required_spec_claims.clear();
+        (validation.validate_exp, validation.validate_aud) = (false, false);
+        provider::install();
+        for key in keys.filter_map(|key| key.for_algorithm(header.alg)) {
+            match jsonwebtoken::decode::<Value>(token, &key, &validation) {
+                Ok(verified) => return check_claims(&verified.claims, rules, now),
+                Err(error) if *error.kind() == ErrorKind::InvalidSignature => {}
+                Err(_) => return Err(malformed),
             }
-            .verify(parameters, message, signature)
-            .ok(),
-            (Self::Curve(curve, algorithm), "EC" | "OKP") if *curve == key.crv => {
+        }
+        Err(TokenError::WrongSignature)
+    }
+}
+
+impl Key {
+    /// Returns the key if it may verify signatures of `algorithm`.
+    fn for_algorithm(&self, algorithm: Algorithm) -> Option<DecodingKey> {
+        if (self.alg.as_ref()).is_some_and(|it| it.parse().ok() != Some(algorithm)) {
+            return None;
+        }
+        let bytes = |text: &str| BASE64.decode(text).ok();
+        match (&*self.kty, &*self.crv, algorithm) {
+            ("RSA", ..) if algorithm.family() == AlgorithmFamily::Rsa => {
+                // Strip leading zeros, because Java prepends a sign byte.
+                let number = |it: Vec<u8>| Vec::from_iter(it.into_iter().skip_while(|it| *it == 0));
+                let (n, e) = (number(bytes(&self.n)?), number(bytes(&self.e)?));
+                Some(DecodingKey::from_rsa_raw_components(&n, &e))
+            }
+            ("EC", "P-256", Algorithm::ES256) | ("EC", "P-384", Algorithm::ES384) => {
                 // The prefix 4 marks an uncompressed point.
-                let point = if key.kty == "EC" {
-                    [vec![4], bytes(&key.x)?, bytes(&key.y)?].concat()
-                } else {
-                    bytes(&key.x)?
-                };
-                UnparsedPublicKey::new(*algorithm, point)
-                    .verify(message, signature)
-                    .ok()
+                let point = [vec![4], bytes(&self.x)?, bytes(&self.y)?].concat();
+                Some(DecodingKey::from_ec_der(&point))
+            }
+            ("OKP", "Ed25519", Algorithm::EdDSA) => {
+                Some(DecodingKey::from_ed_der(&bytes(&self.x)?))
             }
             _ => None,
         }
@@ -265,54 +228,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn verdicts_agree_with_the_jsonwebtoken_crate() {
-        use jsonwebtoken::{Algorithm as Theirs, DecodingKey, EncodingKey, Validation};
-
+    fn verdicts_agree_with_pyjwt_for_every_algorithm() {
+        let text = include_str!("../../../tests/golden/jwt/tokens.json");
+        let keys = KeySet::parse(text.as_bytes()).unwrap();
+        let recorded: Value = serde_json::from_str(text).unwrap();
+        let now = Timestamp(recorded["now"].as_i64().unwrap() * 1000);
         let rules = Oauth {
             issuer: Some("us".into()),
             audience: vec!["kafka".into()],
             ..Oauth::default()
         };
-        let now = jsonwebtoken::get_current_timestamp().cast_signed();
-        for (algorithm, curve, kind) in [
-            (Theirs::ES256, "P-256", &rcgen::PKCS_ECDSA_P256_SHA256),
-            (Theirs::ES384, "P-384", &rcgen::PKCS_ECDSA_P384_SHA384),
-        ] {
-            let [pair, foreign] = [(); 2].map(|()| rcgen::KeyPair::generate_for(kind).unwrap());
-            let point = pair.public_key_raw();
-            let (x, y) = point[1..].split_at(point.len() / 2);
-            let [x, y] = [x, y].map(|it| BASE64.encode(it));
-            let set = json!({"keys": [{"kty": "EC", "crv": curve, "x": x, "y": y}]});
-            let keys = KeySet::parse(set.to_string().as_bytes()).unwrap();
-            let mut validation = Validation::new(algorithm);
-            validation.set_issuer(&["us"]);
-            validation.set_audience(&["kafka"]);
-            validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
-            validation.validate_nbf = true;
 
-            for (signer, name, value, is_valid) in [
-                (&pair, "nbf", json!(now - 3600), true),
-                (&pair, "aud", json!(["other", "kafka"]), true),
-                (&foreign, "aud", json!("kafka"), false),
-                (&pair, "aud", json!(["other"]), false),
-                (&pair, "iss", json!("them"), false),
-                (&pair, "exp", json!(now - 3600), false),
-                (&pair, "exp", json!(null), false),
-                (&pair, "nbf", json!(now + 3600), false),
-                (&pair, "sub", json!(null), false),
-            ] {
-                let mut claims =
-                    json!({"sub": "a", "iss": "us", "aud": "kafka", "exp": now + 7200});
-                claims[name] = value;
-                let header = jsonwebtoken::Header::new(algorithm);
-                let key = EncodingKey::from_ec_der(signer.serialized_der());
-                let token = jsonwebtoken::encode(&header, &claims, &key).unwrap();
-                let key = DecodingKey::from_ec_der(point);
-                let theirs = jsonwebtoken::decode::<Value>(&token, &key, &validation);
-                let ours = keys.check(&token, &rules, Timestamp(now * 1000));
-                assert_eq!([ours.is_ok(), theirs.is_ok()], [is_valid; 2], "{claims}");
-            }
+        let mut accepted = 0;
+        for (token, is_valid) in recorded["verdicts"].as_object().unwrap() {
+            let ours = keys.check(token, &rules, now);
+            assert_eq!(ours.is_ok(), *is_valid, "{token}: {ours:?}");
+            accepted += usize::from(ours.is_ok());
         }
+        assert_eq!(accepted, 12);
     }
 
     #[test]
@@ -377,7 +310,7 @@ mod tests {
                 good.replace(&part(&claims), &part(&with("sub", json!("root")))),
                 "wrong signature",
             ),
-            ("a.b".to_owned(), "no signed JWT"),
+            ("a.b".to_owned(), "not a JWT"),
         ] {
             assert!(
                 check(&token).unwrap_err().contains(told),
