@@ -1,6 +1,9 @@
 //! Formats and parses times. They are in UTC unless the input has an offset.
 
-use time::{Date, Month, OffsetDateTime};
+use chrono::{DateTime, Datelike as _, NaiveDate};
+
+/// Later years have more than four digits.
+const YEAR_MAX: i32 = 9999;
 
 /// Formats a duration in the largest unit that fits.
 pub fn format_span(ms: i64) -> String {
@@ -21,18 +24,10 @@ pub fn format_span(ms: i64) -> String {
 /// Formats a timestamp as a UTC date and time. A negative or out-of-range timestamp is shown as a
 /// plain number.
 pub fn format_time(ms: i64) -> String {
-    let Some(at) = OffsetDateTime::from_unix_timestamp(ms / 1000)
-        .ok()
-        .filter(|_| ms >= 0)
-    else {
-        return ms.to_string();
-    };
-    let ((year, month, day), (hour, minute, second)) = (at.to_calendar_date(), at.to_hms());
-    format!(
-        "{year}-{:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{:03}",
-        u8::from(month),
-        ms % 1000
-    )
+    match DateTime::from_timestamp_millis(ms).filter(|at| ms >= 0 && at.year() <= YEAR_MAX) {
+        Some(at) => at.format("%Y-%m-%d %H:%M:%S%.3f").to_string(),
+        None => ms.to_string(),
+    }
 }
 
 /// Parses a time in the format of [`format_time`] or in RFC 3339. Trailing parts of the time may be
@@ -92,22 +87,11 @@ fn parse_utc(text: &str) -> Option<i64> {
         return None;
     };
 
-    let small = |number: u32| u8::try_from(number).ok();
-    let date = Date::from_calendar_date(
-        year.try_into().ok()?,
-        Month::try_from(small(month)?).ok()?,
-        small(day)?,
-    )
-    .ok()?;
-    let at = date
-        .with_hms(
-            small(hour)?,
-            small(minute)?,
-            small(of_day.get(2).copied().unwrap_or(0))?,
-        )
-        .ok()?;
+    let year = i32::try_from(year).ok().filter(|it| *it <= YEAR_MAX)?;
+    let second = of_day.get(2).copied().unwrap_or(0);
+    let at = NaiveDate::from_ymd_opt(year, month, day)?.and_hms_opt(hour, minute, second)?;
 
     digits(fraction)?;
     let ms = digits(&format!("{fraction:0<3}")[..3])?;
-    Some(at.assume_utc().unix_timestamp() * 1000 + i64::from(ms))
+    Some(at.and_utc().timestamp_millis() + i64::from(ms))
 }

@@ -109,8 +109,7 @@ pub fn problem(error: &serde_json::Error) -> String {
 /// Returns the parser's message about `json`, and the cause if it is a common mistake.
 #[must_use]
 pub fn syntax_error(json: &[u8], error: &serde_json::Error) -> String {
-    // In UTF-16, one of the first two bytes of JSON is zero.
-    if str::from_utf8(json).is_err() || json.iter().take(2).any(|byte| *byte == 0) {
+    if str::from_utf8(json).is_err() {
         return format!("{error} (the text is not UTF-8)");
     }
     let lines = json

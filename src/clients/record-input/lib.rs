@@ -1,11 +1,9 @@
 //! Turns people's text into keys and values, for the CLI, the gateway and the console (decision 38).
 //!
 //! - [`options`] and [`notes`]: what a front end passes in, and the warnings that it prints.
-//! - [`container`] recognizes what is not text.
 //! - [`decoded`] converts character encodings, [`table`] reads CSV, and [`json`] finds fields.
 //! - [`Converter`] applies the rules for keys, and encodes with schemas.
 
-pub mod container;
 mod converter;
 pub mod decoded;
 mod encoding;

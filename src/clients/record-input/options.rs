@@ -33,6 +33,14 @@ impl Frontend {
         }
     }
 
+    /// Names the options that store input without decoding it.
+    pub(crate) const fn raw_input(self) -> &'static str {
+        match self {
+            Self::Cli => "--raw (a record for each line) or --file (one record)",
+            _ => "format=raw",
+        }
+    }
+
     /// Spells an option with a value from the input, quoted for a shell or a URL.
     pub(crate) fn setting(self, name: &str, text: &str) -> String {
         let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-.,".contains(it);

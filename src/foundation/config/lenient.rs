@@ -4,6 +4,10 @@
 //! An unambiguous value is parsed as if it had been written in its canonical form. For any other
 //! value, the error names the cause.
 
+use std::borrow::Cow;
+
+use encoding_rs::{Encoding, UTF_8};
+
 use crate::host_port::HostPort;
 
 /// The URL schemes that Kafka and other programs put in front of a plaintext address.
@@ -172,60 +176,40 @@ pub struct TextDecodeError {
 /// endings.
 ///
 /// # Errors
-/// Fails for any other encoding, because it cannot be identified reliably from the bytes.
+/// Fails like [`decode_as`].
 pub fn decode(bytes: &[u8]) -> Result<String, TextDecodeError> {
-    let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (units, rest) = bytes.as_chunks::<2>();
-        let text: Option<String> = char::decode_utf16(units.iter().map(|two| unit(*two)))
-            .map(Result::ok)
-            .collect();
-        text.filter(|_| rest.is_empty())
-            .ok_or_else(|| TextDecodeError {
-                line: 1,
-                what: "invalid UTF-16: save it as UTF-8".into(),
-            })
-    };
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes)?,
-        [0xef, 0xbb, 0xbf, rest @ ..] => utf_8(rest)?.to_owned(),
-        _ => match bytes.iter().position(|byte| *byte == 0) {
-            None => utf_8(bytes)?.to_owned(),
-            Some(at) => {
-                let what = "found a NUL byte, which suggests UTF-16 without a byte order mark: \
-                            save it as UTF-8"
-                    .into();
-                return Err(TextDecodeError {
-                    line: line_of(bytes, at),
-                    what,
-                });
-            }
-        },
-    };
+    let text = decode_as(bytes, UTF_8, "save it as UTF-8")?;
     // Some editors end lines with CR alone.
-    Ok(if text.contains('\n') {
-        text
-    } else {
-        text.replace('\r', "\n")
+    Ok(match text.contains('\n') {
+        true => text.into_owned(),
+        false => text.replace('\r', "\n"),
     })
 }
 
-fn utf_8(bytes: &[u8]) -> Result<&str, TextDecodeError> {
-    std::str::from_utf8(bytes).map_err(|error| {
-        let at = error.valid_up_to();
-        let what = format!(
-            "byte 0x{:02X} is not UTF-8, but perhaps Latin-1: save it as UTF-8",
-            bytes[at]
-        );
-        TextDecodeError {
-            line: line_of(bytes, at),
-            what,
-        }
-    })
-}
-
-fn line_of(bytes: &[u8], at: usize) -> usize {
-    bytes[..at].iter().filter(|byte| **byte == b'\n').count() + 1
+/// Decodes text in the encoding of its byte order mark, or else in `encoding`.
+///
+/// # Errors
+/// Names the first line with an invalid byte or a NUL, followed by `advice`.
+pub fn decode_as<'a>(
+    bytes: &'a [u8],
+    encoding: &'static Encoding,
+    advice: &str,
+) -> Result<Cow<'a, str>, TextDecodeError> {
+    let (text, encoding, has_errors) = encoding.decode(bytes);
+    let invalid = has_errors.then(|| text.find(char::REPLACEMENT_CHARACTER));
+    let invalid = invalid
+        .flatten()
+        .map(|at| (at, format!("the text is not valid {}", encoding.name())));
+    let nul = text
+        .find('\0')
+        .map(|at| (at, "the text has a NUL byte".to_owned()));
+    match invalid.into_iter().chain(nul).min() {
+        None => Ok(text),
+        Some((at, what)) => Err(TextDecodeError {
+            line: text[..at].matches('\n').count() + 1,
+            what: format!("{what}: {advice}"),
+        }),
+    }
 }
 
 /// Describes the first character in `line` that is easily mistaken for ASCII, giving its column,
@@ -330,19 +314,14 @@ mod tests {
         let latin = decode(b"a = 1\n# f\xfcr\n").unwrap_err().to_string();
         assert_eq!(
             latin,
-            "line 2: byte 0xFC is not UTF-8, but perhaps Latin-1: save it as UTF-8"
+            "line 2: the text is not valid UTF-8: save it as UTF-8"
         );
-        assert!(
-            decode(&little[2..])
-                .unwrap_err()
-                .what
-                .contains("UTF-16 without a byte order mark")
-        );
+        assert!(decode(&little[2..]).unwrap_err().what.contains("NUL byte"));
         assert!(
             decode(&little[..little.len() - 1])
                 .unwrap_err()
                 .what
-                .contains("invalid UTF-16")
+                .contains("not valid UTF-16LE")
         );
     }
 }

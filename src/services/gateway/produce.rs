@@ -3,12 +3,13 @@
 mod parameters;
 mod record;
 
+use std::borrow::Cow;
+
 use std::collections::BTreeSet;
 
 use axum::response::Response;
 use bytes::Bytes;
 use ottla_admin_client::serdes::Part;
-use ottla_record_input::container::{lines_warning, not_text};
 use ottla_record_input::decoded::to_utf_8;
 use ottla_record_input::json::syntax_error;
 use ottla_record_input::table::Table;
@@ -29,7 +30,6 @@ use parameters::{Format, copied_headers};
 const PREVIEW_RECORDS_MAX: usize = 100;
 /// The size at which a dry run's records end, and the limit of one decoded key or value.
 const PREVIEW_BYTES_MAX: usize = 1 << 20;
-const UTF_8_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// Builds records according to the query parameters.
 struct BodyReader<'a> {
@@ -52,17 +52,6 @@ impl BodyReader<'_> {
                 None => key.to_owned().into(),
             });
         }
-        if format == Format::Lines {
-            if self.converter.options().encoding.is_none()
-                && let Some(warning) = lines_warning(&request.body)
-            {
-                self.converter.notes.add(&warning);
-            }
-        } else if format != Format::Raw
-            && let Some(what) = not_text(&request.body)
-        {
-            return Err(ApiError::bad_request(what));
-        }
         match format {
             Format::Raw => self.push(None, request.body.clone()),
             Format::Csv => self.push_table().await,
@@ -80,8 +69,8 @@ impl BodyReader<'_> {
     fn text(&self) -> ApiResult<Bytes> {
         let body = &self.request.body;
         match to_utf_8(body, self.converter.options()).map_err(ApiError::bad_request)? {
-            Some(text) => reserved(&self.request.limits, text),
-            None => Ok(body.slice_ref(body.strip_prefix(UTF_8_MARK).unwrap_or(body))),
+            Cow::Owned(text) => reserved(&self.request.limits, text),
+            Cow::Borrowed(text) => Ok(body.slice_ref(text.as_bytes())),
         }
     }
 

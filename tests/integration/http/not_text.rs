@@ -1,4 +1,4 @@
-//! Every input path recognizes containers and headers that would become records.
+//! Every input path rejects what is not text, and recognizes headers that would become records.
 
 use super::kit::Broker;
 use crate::support::cli::ottla;
@@ -15,43 +15,58 @@ fn preview(broker: &Broker, flags: &str, input: &[u8]) -> (i32, usize, String) {
     (output.status.code().unwrap(), out.lines().count(), errors)
 }
 
+/// Inputs whose first line is valid in every format, and the error about the second.
+const NOT_TEXT: [(&[u8], &str); 2] = [
+    (b"\"a\"\n\"b\xff\"\n", "line 2: the text is not valid UTF-8"),
+    (b"\"a\"\n\"b\0\"\n", "line 2: the text has a NUL byte"),
+];
+
 #[test]
-fn a_container_is_named_in_every_format_but_raw() {
+fn produce_rejects_what_is_not_text_in_every_format_but_raw() {
     let broker = Broker::start();
-    broker.topic("t", 1, &[]);
-    let tar = [&[0; 257][..], b"ustar"].concat();
-    for (input, name) in [
-        (&b"\x1f\x8b\x08\0\n\x03"[..], "gzip"),
-        (b"BZh91AY&SY\n\x03", "bzip2"),
-        (b"\xfd7zXZ\0\n", "xz"),
-        (b"PAR1\x15\x04\n", "Parquet"),
-        (&tar, "tar"),
-    ] {
-        for (flags, expected) in [("", 0), ("--csv", 1), ("--json-values", 1)] {
+    for (input, problem) in NOT_TEXT {
+        for flags in ["", "--csv", "--json-values"] {
             let (code, _, said) = preview(&broker, flags, input);
-            assert!(code == expected && said.contains(name), "{flags}: {said}");
+            assert_eq!(code, 1, "{flags}: {said}");
+            for part in [problem, "--encoding windows-1252", "--raw"] {
+                assert!(said.contains(part), "{flags}: {said}");
+            }
         }
-        assert_eq!(preview(&broker, "--raw", input).2, "");
-        for (format, expected) in [
-            ("lines", format!(r#"{{"warnings": ["~{name}"]}}"#)),
-            ("ndjson", format!(r#"error 400 {{"message": "~{name}"}}"#)),
-            ("raw", r#"{"count": 1, "warnings": "-"}"#.to_owned()),
-        ] {
-            let line = format!("POST /v1/topics/t/records?format={format}");
-            broker.gateway.send(&line, input).assert(&expected);
-        }
+        assert_eq!(preview(&broker, "--raw", input), (0, 2, String::new()));
     }
-    assert!(preview(&broker, "", b"a\0b\0c\0\n\0").2.contains("UTF-16"));
 }
 
 #[test]
-fn other_binary_input_is_reported_but_legacy_text_is_not() {
+fn the_gateway_rejects_what_is_not_text_in_every_format_but_raw() {
     let broker = Broker::start();
-    for input in [&b"\x7fELF\x02\x01\x01\0"[..], b"x\x9c\x03\xff\n"] {
-        assert!(preview(&broker, "", input).2.contains("binary file"));
+    broker.topic("t", 1, &[]);
+    let send = |format: &str, input: &[u8]| {
+        let line = format!("POST /v1/topics/t/records?format={format}");
+        broker.gateway.send(&line, input)
+    };
+    for (offset, (input, problem)) in (0..).zip(NOT_TEXT) {
+        for format in ["lines", "csv", "ndjson", "json"] {
+            for part in [problem, "encoding=windows-1252", "format=raw"] {
+                send(format, input).assert(&format!(r#"error 400 {{"message": "~{part}"}}"#));
+            }
+        }
+        send("raw", input).assert(r#"{"count": 1, "warnings": "-"}"#);
+        assert_eq!(broker.values_at("t", offset), [input]);
     }
-    assert_eq!(preview(&broker, "", b"Ren\xe9\n\x1b[0m\n").2, "");
-    assert_eq!(preview(&broker, "-K \\0", b"key\0value\n").2, "");
+}
+
+#[test]
+fn the_gateway_decodes_lines_by_their_mark_or_their_named_encoding() {
+    let broker = Broker::start();
+    broker.topic("t", 1, &[]);
+    for (offset, query, input) in [
+        (0, "", &b"\xff\xfe\xe9\0\n\0b\0"[..]),
+        (2, "&encoding=windows-1252", b"\xe9\nb"),
+    ] {
+        let line = format!("POST /v1/topics/t/records?format=lines{query}");
+        broker.gateway.send(&line, input).assert(r#"{"count": 2}"#);
+        assert_eq!(broker.values_at("t", offset), ["é", "b"].map(str::as_bytes));
+    }
 }
 
 #[test]

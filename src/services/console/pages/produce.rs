@@ -67,22 +67,17 @@ pub(crate) async fn send<'a>(visit: &'a PageRequest, client: &'a mut Client) -> 
     .await?;
 
     // A record cannot be taken back, so its warnings come before it is written.
-    let is_mandatory = !encoded.warnings.is_empty();
     let warnings = [&encoded.warnings[..], &encoded.schema_warnings].concat();
     let effect = (!warnings.is_empty())
         .then(|| format!("write a record to topic {name} that may differ from what you meant"));
     let mut impact = impact::of_effects(client, Vec::from_iter(effect)).await;
     impact.warnings = warnings;
-    let mut confirmation = Confirmation::new(
+    let confirmation = Confirmation::new(
         "Produce anyway",
         link("/produce", &[("topic", &name)]),
         impact,
     )
     .with_details(html! { p { (schemas) } });
-    // Programs could always write such records, so they only get the warnings with the result.
-    if is_mandatory {
-        confirmation = confirmation.mandatory();
-    }
     for warning in &encoded.schema_warnings {
         schemas += &format!(" Warning: {warning}.");
     }

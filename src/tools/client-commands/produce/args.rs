@@ -59,9 +59,9 @@ pub struct Args {
     /// Write empty values as null (tombstones).
     #[arg(short = 'Z', long)]
     pub(super) tombstone: bool,
-    /// Keep a leading byte-order mark and the CR of CR LF line endings, and do not warn about
-    /// input that is not text.
-    #[arg(long)]
+    /// Split the input at line feeds, but keep all other bytes. Without this, lines must be text,
+    /// and lose a byte-order mark and the CR of CR LF.
+    #[arg(long, conflicts_with = "encoding")]
     pub(super) raw: bool,
     /// The compression codec: none, gzip, snappy, lz4 or zstd.
     #[arg(short = 'z', long, default_value = "none", value_parser = codec)]

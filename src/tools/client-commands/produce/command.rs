@@ -21,7 +21,7 @@ use super::args::Args;
 use super::batcher::Batcher;
 use super::denial::Access;
 use super::files::{SizeLimit, ValueFile};
-use super::input::Input;
+use super::input::{Input, LineFormat};
 use super::loader::RecordLoader;
 use super::sink::{PreviewSink, TopicSink};
 use super::target::{batch_limit, check_kept_partition, find_or_create};
@@ -65,6 +65,9 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     let highest = if args.shape.is_structured() {
         input.check(&args.shape, &converter)?
     } else {
+        if files.is_empty() {
+            input.check_lines(&LineFormat::of(args, &converter, separator.as_deref()))?;
+        }
         None
     };
     let only = args.partition.as_ref().map(std::slice::from_ref);

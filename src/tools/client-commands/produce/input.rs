@@ -5,9 +5,12 @@ use std::io::{self, IsTerminal, Read};
 use bytes::Bytes;
 use ottla_cli_common::connect::Failure;
 use ottla_record_input::Converter;
+use ottla_record_input::decoded::DecodingReader;
+use ottla_record_input::options::Options;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
+use super::args::Args;
 use super::shape::InputFormat;
 use super::structured;
 use crate::input_file::{InputFile, stdin};
@@ -73,6 +76,16 @@ impl Input {
         file.rewound().map_err(unreadable)?;
         Ok(highest)
     }
+
+    /// Like [`Self::check`] for plain lines, which must be text.
+    pub(super) fn check_lines(&self, format: &LineFormat) -> Result<(), Failure> {
+        let (Some(file), LineFormat::Text { .. }) = (&self.file, format) else {
+            return Ok(());
+        };
+        let input = file.rewound().map_err(unreadable)?;
+        format.read(self.progress("checking").reading(input), |_| Ok(()))?;
+        file.rewound().map(drop).map_err(unreadable)
+    }
 }
 
 fn unreadable(source: io::Error) -> Failure {
@@ -82,23 +95,72 @@ fn unreadable(source: io::Error) -> Failure {
     }
 }
 
-/// Returns a channel that streams standard input in chunks.
-pub(super) fn chunks() -> mpsc::Receiver<Result<Bytes, Failure>> {
-    let (sender, receiver) = mpsc::channel(CHUNKS_WAITING);
-    std::thread::spawn(move || {
-        let mut stdin = io::stdin().lock();
+/// How the bytes of plain lines are read.
+pub(super) enum LineFormat {
+    Raw,
+    Text {
+        options: Box<Options>,
+        allows_nul: bool,
+    },
+}
+
+impl LineFormat {
+    pub(super) fn of(args: &Args, converter: &Converter, key_separator: Option<&[u8]>) -> Self {
+        match args.raw {
+            true => Self::Raw,
+            false => Self::Text {
+                options: Box::new(converter.options().clone()),
+                allows_nul: key_separator.is_some_and(|it| it.contains(&0)),
+            },
+        }
+    }
+
+    /// Passes the input to `take` in chunks. Text is converted to UTF-8.
+    fn read(
+        &self,
+        mut input: impl Read,
+        mut take: impl FnMut(Bytes) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        if let Self::Text {
+            options,
+            allows_nul,
+        } = self
+        {
+            let mut text = DecodingReader::with_options(input, options).allowing_nul(*allows_nul);
+            loop {
+                match text.read_chunk().map_err(structured::input_error)? {
+                    chunk if chunk.is_empty() => return Ok(()),
+                    chunk => take(chunk.into())?,
+                }
+            }
+        }
         let mut buffer = vec![0; CHUNK_BYTES];
         loop {
-            let chunk = match stdin.read(&mut buffer) {
-                Ok(0) => return,
-                Ok(read) => Ok(Bytes::copy_from_slice(&buffer[..read])),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                Err(error) => Err(unreadable(error)),
-            };
-            let failed = chunk.is_err();
-            if sender.blocking_send(chunk).is_err() || failed {
-                return;
+            match input.read(&mut buffer) {
+                Ok(0) => return Ok(()),
+                Ok(read) => take(Bytes::copy_from_slice(&buffer[..read]))?,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(unreadable(error)),
             }
+        }
+    }
+}
+
+/// Returns a channel that streams standard input in chunks.
+pub(super) fn chunks(
+    format: LineFormat,
+    progress: Progress,
+) -> mpsc::Receiver<Result<Bytes, Failure>> {
+    let (sender, receiver) = mpsc::channel(CHUNKS_WAITING);
+    std::thread::spawn(move || {
+        let send = |chunk| {
+            sender
+                .blocking_send(Ok(chunk))
+                .map_err(|_| Failure::Stopped)
+        };
+        if let Err(failure) = format.read(progress.reading(io::stdin().lock()), send) {
+            // The receiver is closed if the command has already failed for another reason.
+            drop(sender.blocking_send(Err(failure)));
         }
     });
     receiver

@@ -10,14 +10,13 @@ use ottla_cli_common::notice;
 use ottla_cli_common::output::stream::ignore_closed;
 use ottla_protocol::record::{Header, Record};
 use ottla_record_input::Converter;
-use ottla_record_input::container::lines_warning;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::args::Args;
 use super::encoding::encode;
 use super::files::{SizeLimit, ValueFile};
-use super::input;
+use super::input::{self, LineFormat};
 use super::lines::Lines;
 use super::sink::{Sink, TopicSink};
 use super::structured::input_error;
@@ -242,33 +241,26 @@ impl<'a, S: Sink> RecordLoader<'a, S> {
     }
 
     async fn read_lines(&mut self) -> Result<(), Failure> {
-        let mut input = input::chunks();
+        let separator = self.keys.as_ref().map(|it| &*it.separator);
+        let format = LineFormat::of(self.args, &self.converter, separator);
+        let mut input = input::chunks(format, self.progress.clone());
         let mut lines = Lines::default();
         let mut text = (!self.args.raw).then(LineNormalizer::default);
-        let mut content = |line: Bytes, is_ended| match &mut text {
-            Some(text) => text.line(line, is_ended),
-            None => Ok(line),
-        };
-        let has_zero_separator = self
-            .keys
-            .as_ref()
-            .is_some_and(|it| it.separator.contains(&0));
-        let mut is_unchecked = !self.args.raw && !has_zero_separator;
-        while let Some(chunk) = self.receive(&mut input).await?.transpose()? {
-            if std::mem::take(&mut is_unchecked)
-                && let Some(warning) = lines_warning(&chunk)
-            {
-                self.progress
-                    .note(&format!("{warning}; `--file -` writes it as one record"));
+        while let Some(chunk) = self.receive(&mut input).await? {
+            match chunk {
+                Ok(chunk) => lines.push(&chunk)?,
+                Err(failure) => return Box::pin(self.flush_and_fail(failure)).await,
             }
-            lines.push(&chunk)?;
             while let Some(line) = lines.next_line() {
-                self.add_line(&content(line, true)?).await?;
+                let line = match &mut text {
+                    Some(text) => text.line(line),
+                    None => line,
+                };
+                self.add_line(&line).await?;
             }
-            self.progress.advance(chunk.len() as u64);
         }
         if let Some(line) = lines.rest() {
-            self.add_line(&content(line, false)?).await?;
+            self.add_line(&line).await?;
         }
 
         let written = self.sink.written().unwrap_or(0);

@@ -101,7 +101,6 @@ impl InputFormat {
     /// Rejects flags that have no effect with the selected input format.
     pub(super) fn check(&self, has_schema: bool) -> Result<(), Failure> {
         let (json, csv) = ((self.json, "--json"), (self.csv, "--csv"));
-        let any = (self.is_structured(), "--json, --json-values or --csv");
         let schema = (has_schema, "--schema or --key-schema");
         let cells = (
             self.csv && has_schema,
@@ -115,7 +114,6 @@ impl InputFormat {
                 self.key_field.is_some(),
                 (self.json_values || self.csv, "--json-values or --csv"),
             ),
-            ("--encoding", self.encoding.is_some(), any),
             ("--separator", self.separator.is_some(), csv),
             ("--columns", !self.columns.is_empty(), csv),
             ("--skip-lines", self.skip_lines.is_some(), csv),
