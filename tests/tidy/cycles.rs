@@ -12,9 +12,7 @@ type Modules<'a> = BTreeMap<String, &'a Source>;
 pub fn cycles(sources: &[Source], crates: &[&str]) -> Vec<String> {
     let mut found = Vec::new();
     for room in crates {
-        let files = sources
-            .iter()
-            .filter(|source| source.room() == *room && !source.path.ends_with("/deprecated.rs"));
+        let files = sources.iter().filter(|source| source.room() == *room);
         let modules: Modules = files.map(|source| (module(&source.path), source)).collect();
         let paths = Vec::from_iter(
             modules

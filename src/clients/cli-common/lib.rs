@@ -8,7 +8,6 @@ pub mod escape;
 pub mod exit;
 mod failure;
 pub mod host;
-pub mod json;
 pub mod login;
 pub mod output;
 pub mod position;

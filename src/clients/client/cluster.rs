@@ -136,7 +136,6 @@ impl Client {
     ///
     /// # Errors
     /// Fails if no broker responds.
-    #[doc(hidden)]
     pub async fn duplicate(&self) -> Result<Self, ClientError> {
         Self::connect_by(
             &self.bootstrap,
@@ -172,7 +171,6 @@ impl Client {
 
     /// Waits for about `limit` at most until no quota delays a fetch, and returns whether that is so.
     /// A group member must send its heartbeats meanwhile.
-    #[doc(hidden)]
     pub async fn await_quotas(&mut self, limit: Duration) -> bool {
         for connection in self.connections.values_mut() {
             if !connection.await_quota(limit).await {
@@ -190,7 +188,6 @@ impl Client {
 
     /// Returns whether a partition of the latest Metadata response has a leader that can serve. Ottla
     /// still names one for an idle partition that has lost its majority.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_served(&self, partition: &MetadataResponsePartition) -> bool {
         let is_online = |id: &&i32| self.brokers.contains_key(id);
@@ -394,7 +391,6 @@ impl Client {
     }
 
     /// Like [`Self::topic`], but if `needed` is given, only those partitions must have a leader.
-    #[doc(hidden)]
     pub fn topic_with_leaders<'a>(
         &'a mut self,
         name: &'a str,

@@ -427,16 +427,8 @@ impl Connection {
         ))
     }
 
-    /// Takes the connection apart for a [`SharedClient`](crate::SharedClient). No request may be in
-    /// flight.
-    pub(crate) fn into_parts(self) -> (Stream, Versions, Option<Instant>) {
-        assert!(self.due.is_empty(), "no request should be in flight");
-        (self.stream.into_socket(), self.versions, self.renew_at)
-    }
-
     /// Returns the byte stream, the broker's versions, and the time by which the SASL session must be
     /// renewed. No request may be in flight.
-    #[doc(hidden)]
     #[must_use]
     pub fn into_io(
         self,

@@ -1,14 +1,11 @@
 //! A Kafka client that works with any broker that speaks the Kafka protocol.
 //!
-//! - [`Client`] serves one caller, which can control its connections. It retries only topic and
-//!   coordinator lookups and requests to coordinators, and reopens a lost connection for the next
-//!   request.
-//! - [`SharedClient`] serves many callers at once, over pooled and pipelined connections. Ottla
-//!   itself does not use it. It is kept for compatibility.
+//! A [`Client`] serves one caller, which can control its connections. It retries only topic and
+//! coordinator lookups and requests to coordinators, and reopens a lost connection for the next
+//! request.
 
 pub mod aborted;
 mod acknowledgements;
-#[doc(hidden)]
 pub mod all_tenants;
 mod batches;
 mod cluster;
@@ -16,20 +13,16 @@ mod configs;
 mod connection;
 mod coordinator;
 mod credentials;
-mod deprecated;
 mod error;
 mod leaders;
 mod mutation;
 pub mod partitioner;
-mod pipeline;
-mod pool;
 pub mod reader;
 mod report;
 mod retry;
 mod sasl;
 pub mod sender;
 mod share_consumer;
-mod shared;
 pub mod static_member;
 mod stream;
 mod throttle;
@@ -50,7 +43,6 @@ pub use leaders::{ListedOffset, OffsetSpec, fetch_request, group_by_leader};
 pub use mutation::Mutation;
 pub use retry::{RETRY_PAUSE, Retry};
 pub use share_consumer::{Acknowledge, AcquiredRecord, ShareConsumer};
-pub use shared::SharedClient;
 pub use stream::Stream;
 pub use throttle::observe_throttling;
 pub use transaction::{TransactionCoordinator, TransactionManager};

@@ -1,29 +1,21 @@
 //! Fetches a broker's metrics history for the last hour.
 
-use ottla_metrics::report::{BrokerReport, LAG_KEY, LagSample, REPORT_KEY, Rates, SlowRequest};
+use ottla_metrics::report::{BrokerReport, LagSample, Rates, SlowRequest};
 use ottla_protocol::api::ApiKey;
-use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
-use ottla_protocol::messages::{
-    DescribeConfigsRequest, OttlaDescribeBrokerRequest, OttlaDescribeGroupLagRequest,
-};
-use serde::de::DeserializeOwned;
+use ottla_protocol::messages::{OttlaDescribeBrokerRequest, OttlaDescribeGroupLagRequest};
 
 use crate::cluster::Client;
 use crate::error::ClientError;
 
-/// The resource type of brokers in DescribeConfigs.
-const BROKER: i8 = 4;
-
 impl Client {
-    /// Returns a broker's metrics report, or `None` if the broker is an older Ottla version or
-    /// Apache Kafka.
+    /// Returns a broker's metrics report, or `None` if the broker is Apache Kafka.
     ///
     /// # Errors
     /// Fails if the broker does not respond or returns an error. The client needs the
     /// DescribeConfigs permission on the cluster.
     pub async fn report(&mut self, broker: i32) -> Result<Option<BrokerReport>, ClientError> {
         if !self.supports(broker, ApiKey::OttlaDescribeBroker).await? {
-            return self.fetch_history(broker, REPORT_KEY).await;
+            return Ok(None);
         }
         let response = self
             .call_broker(
@@ -70,10 +62,7 @@ impl Client {
         group: &str,
     ) -> Result<Vec<LagSample>, ClientError> {
         if !self.supports(broker, ApiKey::OttlaDescribeGroupLag).await? {
-            return Ok(self
-                .fetch_history(broker, &format!("{LAG_KEY}{group}"))
-                .await?
-                .unwrap_or_default());
+            return Ok(Vec::new());
         }
         let response = self
             .call_broker(
@@ -96,47 +85,12 @@ impl Client {
         Ok(samples.collect())
     }
 
-    /// Returns whether a broker supports an API. Apache Kafka and the 0.1.0 releases do not have
-    /// the admin API.
+    /// Returns whether a broker supports an API. Apache Kafka does not have the admin API.
     ///
     /// # Errors
     /// Fails if the broker is unreachable.
     pub async fn supports(&mut self, broker: i32, api: ApiKey) -> Result<bool, ClientError> {
         Ok(self.broker(broker).await?.version(api).is_ok())
-    }
-
-    /// Reads the history of a 0.1.0 broker, which returns it as JSON in a pseudo-config.
-    async fn fetch_history<T: DeserializeOwned>(
-        &mut self,
-        broker: i32,
-        key: &str,
-    ) -> Result<Option<T>, ClientError> {
-        let resource = DescribeConfigsResource {
-            resource_type: BROKER,
-            resource_name: broker.to_string().into(),
-            configuration_keys: Some(vec![key.into()]),
-        };
-        let request = DescribeConfigsRequest {
-            resources: vec![resource],
-            ..Default::default()
-        };
-
-        let mut json = String::new();
-        for result in self.call_broker(broker, &request).await?.results {
-            ClientError::check(
-                &history_of(broker),
-                result.error_code,
-                result.error_message.as_deref(),
-            )?;
-            json.extend(
-                result
-                    .configs
-                    .iter()
-                    .filter(|it| *it.name == *key)
-                    .filter_map(|it| it.value.as_deref()),
-            );
-        }
-        Ok(serde_json::from_str(&json).ok())
     }
 }
 

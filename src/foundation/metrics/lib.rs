@@ -11,7 +11,6 @@ mod amqp;
 mod cluster;
 mod compaction;
 mod contention;
-mod deprecated_names;
 mod groups;
 mod health;
 mod http;
@@ -37,7 +36,6 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-#[doc(hidden)]
 pub use amqp::AmqpMetrics;
 pub use cluster::{ClusterStats, ReplicationLag};
 pub use compaction::{CompactionMetrics, CompactionStats};
@@ -173,7 +171,6 @@ pub struct Metrics {
     fetch_bytes: Counter,
     flushes: FlushMetrics,
     /// The seconds for which consumers' reads were held back for the producers' latency budget.
-    #[doc(hidden)]
     pub read_pauses: Counter<f64, AtomicU64>,
     /// The number of times retention or DeleteRecords advanced a log start offset.
     pub log_start_moves: Counter,
@@ -200,24 +197,20 @@ pub struct Metrics {
     /// The metrics of the schema registry and the gateway.
     pub http: HttpMetrics,
     /// The metrics of the AMQP port.
-    #[doc(hidden)]
     pub amqp: AmqpMetrics,
     /// The bytes fetched by consumers with a rack.
     pub racks: RackMetrics,
     /// The cluster links.
     pub links: LinkMetrics,
     /// The Iceberg tables.
-    #[doc(hidden)]
     pub tables: TableMetrics,
     /// The tenants and views.
-    #[doc(hidden)]
     pub tenants: TenantMetrics,
     /// The metrics of the write-ahead log's files.
     pub wal: WalMetrics,
     /// The memory budget for schemas.
     pub schema_memory: SchemaMemoryMetrics,
     /// The time spent waiting for locks and running shards.
-    #[doc(hidden)]
     pub contention: ContentionMetrics,
     /// This broker's disk and links, and the cluster's rack violations.
     pub health: HealthMetrics,
@@ -586,7 +579,6 @@ impl Metrics {
     pub fn encode(&self) -> String {
         let mut out = String::new();
         text::encode_registry(&mut out, &self.registry)
-            .map(|()| deprecated_names::append(&mut out))
             .and_then(|()| text::encode(&mut out, &self.resources.of_process))
             .expect("writing into a string does not fail");
         out

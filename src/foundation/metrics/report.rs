@@ -1,22 +1,17 @@
 //! The broker's metrics history for the last hour: rates, consumer lag and slow requests.
 //!
-//! The history is kept only in memory, in fixed-size ring buffers. Clients read it through
-//! DescribeConfigs.
+//! The history is kept only in memory, in fixed-size ring buffers. Clients read it through the
+//! admin API.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_base::sync::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::groups::GroupStats;
 
 /// How long a sample is kept, in milliseconds.
 pub const KEPT_MS: i64 = 3_600_000;
-/// The broker config key for which DescribeConfigs returns the broker's [`BrokerReport`].
-pub const REPORT_KEY: &str = "ottla.report";
-/// The prefix of the config keys for which DescribeConfigs returns a group's [`LagSample`]s. The
-/// group name follows the prefix.
-pub const LAG_KEY: &str = "ottla.lag.";
 
 /// The maximum number of samples per series. An hour normally yields fewer, but this limit also
 /// bounds memory if the clock stalls.
@@ -25,8 +20,7 @@ const SLOW_MAX: usize = 100;
 const GROUPS_MAX: usize = 2000;
 
 /// A broker's version, start time and recent activity.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct BrokerReport {
     /// The Ottla version that the broker runs.
     pub version: String,
@@ -42,8 +36,7 @@ pub struct BrokerReport {
 }
 
 /// The average rates per second since the previous sample.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Rates {
     /// The time of the sample, in milliseconds since the Unix epoch.
     pub time_ms: i64,
@@ -56,8 +49,7 @@ pub struct Rates {
 }
 
 /// A request that took unusually long to handle.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct SlowRequest {
     /// The time of the response, in milliseconds since the Unix epoch.
     pub time_ms: i64,
@@ -72,8 +64,7 @@ pub struct SlowRequest {
 }
 
 /// A sample of a consumer group's total lag.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LagSample {
     /// The time of the sample, in milliseconds since the Unix epoch.
     pub time_ms: i64,

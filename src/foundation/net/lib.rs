@@ -4,9 +4,7 @@
 //! runs the production broker code on top of it.
 
 mod accepted;
-#[doc(hidden)]
 pub mod hinted;
-#[doc(hidden)]
 pub mod hints;
 pub mod rate_limit;
 pub mod tls_error;
@@ -33,7 +31,6 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 /// HTTP headers that indicate a proxy. A proxy may connect from this machine on behalf of remote users.
-#[doc(hidden)]
 pub const PROXY_HEADERS: [&str; 7] = [
     "forwarded",
     "via",
@@ -141,7 +138,6 @@ pub trait Network: Send + Sync + 'static {
     }
 
     /// Returns the peers' last known IP addresses, if this network uses them.
-    #[doc(hidden)]
     fn hints(&self) -> Option<&hints::Hints> {
         None
     }

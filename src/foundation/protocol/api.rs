@@ -281,7 +281,6 @@ impl ApiKey {
     }
 
     /// Returns whether the API produces or fetches records, and so counts toward a quota on bytes.
-    #[doc(hidden)]
     #[must_use]
     pub const fn carries_records(self) -> bool {
         matches!(

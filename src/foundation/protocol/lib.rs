@@ -15,7 +15,6 @@ pub mod api;
 pub mod batch;
 pub mod compression;
 pub mod consumer_protocol;
-mod deprecated;
 pub mod error_code;
 pub mod extension;
 pub mod frame;

@@ -34,7 +34,6 @@ pub struct NameVisitor<'a> {
 }
 
 /// Yields the kind in a field's attributes. Its argument is another field of `$message`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! name_kind {
     ($message:ident) => { $crate::names::NameKind::Plain };
@@ -44,5 +43,4 @@ macro_rules! name_kind {
     ($message:ident [$($other:tt)*] $($rest:tt)*) => { $crate::names::name_kind!($message $($rest)*) };
 }
 
-#[doc(hidden)]
 pub use name_kind;

@@ -301,7 +301,6 @@ impl<'a> RecordContents<'a> {
     }
 
     /// Iterates over the values of all headers with this name.
-    #[doc(hidden)]
     pub fn headers_named(&self, name: &str) -> impl Iterator<Item = Option<&'a [u8]>> {
         let mut rest = self.headers;
         let count = get_length(&mut rest).unwrap_or(0);

@@ -56,14 +56,12 @@ impl Text {
     }
 
     /// Returns the contents without validating them again.
-    #[doc(hidden)]
     #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         &self.0
     }
 
     /// Removes `prefix` without copying. Returns whether the text started with it.
-    #[doc(hidden)]
     pub fn remove_prefix(&mut self, prefix: &str) -> bool {
         let has_prefix = self.0.starts_with(prefix.as_bytes());
         if has_prefix {

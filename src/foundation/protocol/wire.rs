@@ -42,7 +42,6 @@ pub trait Wire: Sized {
         0
     }
     /// Passes the names in the value to `visitor`. `kind` is that of the field that holds the value.
-    #[doc(hidden)]
     #[inline]
     fn visit_names(&mut self, _kind: NameKind, _visitor: &mut NameVisitor<'_>) {}
 }
@@ -63,7 +62,6 @@ pub trait Nullable: Sized {
         at: WireContext,
     ) -> Result<(), EncodeError>;
     /// Implements [`Wire::visit_names`].
-    #[doc(hidden)]
     #[inline]
     fn visit_present(&mut self, _kind: NameKind, _visitor: &mut NameVisitor<'_>) {}
 }
@@ -465,7 +463,6 @@ never_null!([] Records);
 never_null!([T: Wire] Vec<T>);
 
 /// Converts a range such as `3..` or `3..=5` to a pair of first and last version.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! versions {
     ($first:literal ..) => {
@@ -477,7 +474,6 @@ macro_rules! versions {
 }
 
 /// Extracts one attribute from a field's bracketed attributes, or yields its default.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! attribute {
     (null [null $($range:tt)+] $($rest:tt)*) => { Some($crate::wire::versions!($($range)+)) };
@@ -492,7 +488,6 @@ macro_rules! attribute {
 }
 
 /// Builds the `Field` descriptor from a field declaration.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! field {
     ($name:ident [$($range:tt)+] $($attribute:tt)*) => {
@@ -508,7 +503,6 @@ macro_rules! field {
 
 /// Generates the accessors of [`Wire`] for the `throttle_time_ms` field, and nothing for any other
 /// field.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! throttle {
     (throttle_time_ms $($range:tt)+) => {
@@ -527,7 +521,6 @@ macro_rules! throttle {
 
 /// Declares requests, responses and their nested structs. See the module documentation for the
 /// field syntax.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! message {
     () => {};
@@ -573,7 +566,6 @@ macro_rules! message {
 }
 
 /// Implements `Wire` and `Nullable` for a declared struct.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! structure {
     ($name:ident {$( $field:ident : $type:ty [$($range:tt)+] $([$($attribute:tt)+])* , )*}) => {
@@ -701,5 +693,4 @@ macro_rules! structure {
     };
 }
 
-#[doc(hidden)]
 pub use {attribute, field, message, structure, throttle, versions};

@@ -54,40 +54,9 @@ fn reloader<S: 'static>(handle: reload::Handle<EnvFilter, S>) -> Reload {
     Box::new(move |build| drop(handle.modify(|filter| *filter = build())))
 }
 
-/// Log targets of the 0.1.0 releases, without `ottla::`, whose code has moved.
-const MOVED_TARGETS: &[(&str, &str)] = &[
-    ("admin", "ottla_admin_port"),
-    ("broker::membership", "ottla_broker::registration"),
-    ("cli::console", "ottla_console"),
-    ("cli::watchdog", "ottla_broker::watchdog"),
-    ("cluster", "ottla_rpc"),
-    ("machine", "ottla_state"),
-    ("raft::disk_full", "ottla_flush::disk_full"),
-    ("raft::flusher", "ottla_flush::flusher"),
-    ("server::sign_in", "ottla_server::authentication"),
-];
-
-/// Translates targets such as `ottla::raft` into crate names, so that an existing `log.level` keeps
-/// working.
+/// Translates targets such as `ottla::raft` into crate names.
 fn with_crate_targets(filter: &str) -> String {
-    let mut directives = Vec::new();
-    for directive in filter.split(',') {
-        let Some(rest) = directive.strip_prefix("ottla::") else {
-            directives.push(directive.to_owned());
-            continue;
-        };
-        let (path, level) = rest.split_at(rest.find('=').unwrap_or(rest.len()));
-        let moved = MOVED_TARGETS
-            .iter()
-            .find_map(|(old, new)| Some(format!("{new}{}", rest.strip_prefix(old)?)));
-        directives.push(moved.unwrap_or_else(|| format!("ottla_{rest}")));
-        // A directive also covered the submodules that are now in other crates.
-        let below = MOVED_TARGETS
-            .iter()
-            .filter(|(old, _)| old.starts_with(&format!("{path}::")));
-        directives.extend(below.map(|(_, new)| format!("{new}{level}")));
-    }
-    Vec::from_iter(directives.iter().map(|it| levels::with_present_name(it))).join(",")
+    filter.replace("ottla::", "ottla_")
 }
 
 #[cfg(test)]
@@ -95,14 +64,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn legacy_log_targets_are_translated_to_crate_names() {
-        let filter = with_crate_targets(
-            "info,ottla::raft=debug,ottla::cluster::port=off,ottla_log=warn,ottla=info,ottla_web=off",
-        );
+    fn module_style_targets_are_translated_to_crate_names() {
         assert_eq!(
-            filter,
-            "info,ottla_raft=debug,ottla_flush::disk_full=debug,ottla_flush::flusher=debug,\
-             ottla_rpc::port=off,ottla_log=warn,ottla=info,ottla_http_server=off"
+            with_crate_targets("info,ottla::raft=debug,ottla::rpc::port=off,ottla_log=warn"),
+            "info,ottla_raft=debug,ottla_rpc::port=off,ottla_log=warn"
         );
     }
 }

@@ -14,7 +14,6 @@ use crate::connection::Connection;
 use crate::error::ClientError;
 
 /// How each broker's requests are sent.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Pipelining {
     /// The most requests in flight. They must fit the sockets' buffers, because nothing is read while
@@ -27,7 +26,6 @@ pub struct Pipelining {
 impl Client {
     /// Sends each broker the requests that `requests` builds for it, to all brokers at once. Returns
     /// each broker's responses in order, or its first error.
-    #[doc(hidden)]
     pub async fn call_brokers<R: Request>(
         &mut self,
         brokers: Vec<i32>,
@@ -78,7 +76,6 @@ impl Client {
     }
 
     /// Replaces the known brokers with those that any of the responses lists.
-    #[doc(hidden)]
     pub fn learn_brokers<'a>(&mut self, responses: impl Iterator<Item = &'a MetadataResponse>) {
         let listed = responses.flat_map(|it| &it.brokers);
         let brokers =
@@ -91,7 +88,6 @@ impl Client {
     }
 
     /// Sends the requests that any broker can handle to this one, if [`Client::call_brokers`] has reached it.
-    #[doc(hidden)]
     pub fn prefer_broker(&mut self, id: i32) {
         if let Some(connection) = self.connections.remove(&id) {
             self.first = connection;
@@ -100,7 +96,6 @@ impl Client {
 
     /// Looks for those of the `wanted` brokers that are not listed, at their former addresses and through
     /// the bootstrap servers. A broker that is cut off from the others may list only itself.
-    #[doc(hidden)]
     pub async fn find_brokers(&mut self, mut wanted: BTreeSet<i32>, patience: Duration) {
         wanted.retain(|it| !self.brokers.contains_key(it));
         if wanted.is_empty() {

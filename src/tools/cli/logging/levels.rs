@@ -33,12 +33,6 @@ const CRATES: &[&str] = &[
     "ottla_server",
     "ottla_tables",
 ];
-/// The released names of crates that log, and their present names.
-const RENAMED: [(&str, &str); 3] = [
-    ("ottla_archive", "ottla_archiver"),
-    ("ottla_store", "ottla_bucket"),
-    ("ottla_web", "ottla_http_server"),
-];
 const LEVELS: [&str; 6] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "OFF"];
 /// Limits on what clients can add to the filter, because any module path is accepted.
 const OVERRIDES_MAX: usize = 256;
@@ -92,17 +86,14 @@ impl Loggers for LogLevels {
             level.unwrap_or(&"OFF").to_uppercase()
         };
         let names = CRATES.iter().chain(explicit.keys()).chain([&ROOT_LOGGER]);
-        let loggers = names.map(|it| (*it, *it)).chain(RENAMED);
-        loggers
-            .map(|(name, target)| (name.to_owned(), level_of(target)))
-            .collect()
+        names.map(|it| ((*it).to_owned(), level_of(it))).collect()
     }
 
     fn alter(&self, changes: &[(&str, Option<&str>)], validate_only: bool) -> Result<(), String> {
         let listed = self.levels();
         let mut checked = Vec::new();
         for (name, level) in changes {
-            let target = with_present_name(name);
+            let target = (*name).to_owned();
             if !listed.contains_key(&target) && !is_module(&target) {
                 return Err(unknown_logger(name));
             }
@@ -135,13 +126,6 @@ impl Loggers for LogLevels {
         tracing::info!(filter = self.directives(), "changed the log levels");
         Ok(())
     }
-}
-
-/// Replaces the released name of a crate at the start of a logger or a directive.
-pub(super) fn with_present_name(text: &str) -> String {
-    let (name, rest) = text.split_at(text.find([':', '=', '[']).unwrap_or(text.len()));
-    let renamed = RENAMED.iter().find(|it| it.0 == name.trim());
-    format!("{}{rest}", renamed.map_or(name, |it| it.1))
 }
 
 /// Returns whether `name` has the form of a module path in one of [`CRATES`].
@@ -222,25 +206,6 @@ mod tests {
         assert!(loggers.alter(&many, false).is_err());
         loggers.alter(&[valid], true).unwrap();
         assert_eq!(loggers.levels(), before);
-    }
-
-    #[test]
-    fn a_renamed_crate_keeps_its_logger() {
-        let loggers = LogLevels::new("info".to_owned(), Box::new(|_| ()));
-        loggers
-            .alter(
-                &[
-                    ("ottla_store", Some("DEBUG")),
-                    ("ottla_archive::upload", Some("OFF")),
-                ],
-                false,
-            )
-            .unwrap();
-        assert_eq!(
-            loggers.directives(),
-            "info,ottla_archiver::upload=OFF,ottla_bucket=DEBUG"
-        );
-        assert_eq!(loggers.levels()["ottla_store"], "DEBUG");
     }
 
     #[test]

@@ -1,3 +1,0 @@
-//! The released paths under `ottla::clock`.
-
-pub use ottla_base::clock::{Clock, SystemClock};
