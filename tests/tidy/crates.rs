@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use super::manifest::keys;
-use super::{FOLDERS, PURE, names_in, optional};
+use super::{FOLDERS, PURE, names_in, test_build};
 
 /// The dependencies of each crate, without dev-dependencies, by the name of its directory.
 pub type Crates = BTreeMap<String, BTreeSet<String>>;
@@ -45,7 +45,7 @@ pub fn violations(root: &Path, crates: &Crates) -> Vec<String> {
         (path, text.expect("a package has a manifest"))
     };
     let paths = crate_paths.chain([".".to_owned(), "tests/simulation".to_owned()]);
-    found.extend(optional::violations(&paths.map(manifest).collect()));
+    found.extend(test_build::violations(&paths.map(manifest).collect()));
     let page = fs::read_to_string(root.join(PAGE)).expect("the page is readable");
     let unlisted = crates
         .keys()

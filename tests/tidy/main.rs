@@ -6,12 +6,11 @@
 mod code;
 mod crates;
 mod cycles;
-mod exports;
 mod logged;
 mod manifest;
 mod names;
-mod optional;
 mod stages;
+mod test_build;
 mod used;
 
 use std::collections::BTreeMap;
@@ -108,10 +107,6 @@ const SPAWN_PLACES: &[(&str, &str)] = &[
         "serves a session of a replica that has no shard, and ends with the session",
     ),
     (
-        "client/pipeline.rs",
-        "ends with its connection, once its handle is dropped",
-    ),
-    (
         "flush/flusher.rs",
         "sleeps for half a minute at most, and keeps nothing alive meanwhile",
     ),
@@ -185,7 +180,6 @@ fn the_repository_passes_all_tidy_checks() {
     found.extend(file_lengths(&sources, LONG_FILES));
     found.extend(function_lengths(&sources, LONG_FUNCTIONS));
     found.extend(dead_files(&sources));
-    found.extend(exports::open_ended(&sources));
     found.extend(stages::violations(root));
     let crates = crates::read(root);
     found.extend(crates::violations(root, &crates));

@@ -1,6 +1,6 @@
-//! Reports whether this build can write Iceberg tables.
+//! Reports that this broker can write Iceberg tables, which some builds of 0.4.0 cannot.
 
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion, Record};
+use ottla_state::metadata::{ClusterMetadata, Record};
 use ottla_state::tables::TableChange;
 use tokio::time::{Duration, sleep};
 
@@ -8,14 +8,12 @@ use crate::context::Context;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Tells the controller whether this broker can write tables, once the cluster version allows it.
-pub async fn report_feature(context: &Context, has_feature: bool) {
+/// Tells the controller that this broker can write tables.
+pub async fn report_feature(context: &Context) {
     let (controller, me) = (&context.controller, context.broker);
     let decide = |metadata: &ClusterMetadata| {
-        let is_due = metadata.cluster_version() >= ClusterVersion::TABLES
-            && metadata.broker(me).is_some()
-            && metadata.tables().has_feature(me) != has_feature;
-        Vec::from_iter(is_due.then_some(Record::Table(TableChange::Feature(me, has_feature))))
+        let is_due = metadata.broker(me).is_some() && !metadata.tables().has_feature(me);
+        Vec::from_iter(is_due.then_some(Record::Table(TableChange::Feature(me, true))))
     };
     let mut decided = controller.decided();
     loop {

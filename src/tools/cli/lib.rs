@@ -6,7 +6,6 @@
 
 #[cfg(feature = "jemalloc")]
 mod allocator;
-mod amqp;
 mod certificates;
 pub mod cluster;
 pub mod completion;
