@@ -14,6 +14,7 @@ use ottla_protocol::messages::share_fetch::{AcknowledgementBatch, FetchPartition
 use ottla_protocol::messages::*;
 
 use super::client::Client;
+use super::coordinator::await_group;
 
 /// The config resource type of groups.
 pub const GROUP: i8 = 32;
@@ -178,12 +179,7 @@ pub fn acquired(response: &ShareFetchResponse) -> Vec<(i64, i64)> {
 
 /// Creates a group that starts at offset 0 of a topic's first partition.
 pub fn create_group(client: &mut Client, group: &str, topic: &str) {
-    let found = client.ask(&FindCoordinatorRequest {
-        coordinator_keys: vec![group.into()],
-        ..Default::default()
-    });
-    assert_eq!(found.coordinators[0].error_code, ErrorCode::NONE);
-
+    await_group(client, group);
     let response = client.ask(&alter_offsets(group, &[(topic, &[(0, 0)])]));
     assert_eq!(response.error_code, ErrorCode::NONE, "{response:?}");
     assert_eq!(

@@ -3,12 +3,13 @@
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::streams_group_heartbeat::{Subtopology, TopicInfo, Topology};
 use ottla_protocol::messages::{
-    FindCoordinatorRequest, StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
-    StreamsGroupHeartbeatResponse, StreamsGroupTopologyDescriptionUpdateRequest,
+    StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    StreamsGroupTopologyDescriptionUpdateRequest,
 };
 
 use super::client::Client;
 use super::cluster::eventually;
+use super::coordinator::await_group;
 
 /// An internal topic whose size and replication factor the coordinator chooses.
 pub fn internal_topic(name: &str) -> TopicInfo {
@@ -83,10 +84,7 @@ pub fn accepted(
     client: &mut Client,
     request: &StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
-    client.ask(&FindCoordinatorRequest {
-        coordinator_keys: vec![request.group_id.clone()],
-        ..Default::default()
-    });
+    await_group(client, &request.group_id);
     eventually(
         "the heartbeat is accepted",
         || client.ask(request),

@@ -4,7 +4,7 @@
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::value::Text;
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion, CoordinatorKind};
+use ottla_state::metadata::CoordinatorKind;
 use tokio::time::{Duration, Instant};
 
 use super::create_topics;
@@ -39,13 +39,4 @@ pub(super) async fn create(call: &Call, kind: CoordinatorKind) -> Result<(), Err
     )
     .await;
     made.map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)
-}
-
-/// Returns whether the cluster version supports transactions. Catches up with the controller before
-/// returning `false`, in case the cluster was just upgraded.
-pub(super) async fn has_transactions(call: &Call) -> bool {
-    let controller = &call.context.controller;
-    let has_level =
-        || controller.read(ClusterMetadata::cluster_version) >= ClusterVersion::TRANSACTIONS;
-    has_level() || (controller.catch_up().await && has_level())
 }

@@ -26,8 +26,6 @@ const ELECTION_WAIT_MAX: Duration = Duration::from_millis(700);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
-const NO_TRANSACTIONS: &str =
-    "This cluster does not support transactions before `ottla cluster upgrade` is run.";
 
 /// Handles one FindCoordinator request.
 pub async fn handle(call: &Call, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
@@ -106,10 +104,7 @@ async fn coordinator_kind(
 ) -> Result<CoordinatorKind, (ErrorCode, &'static str)> {
     let kind = match key_type {
         GROUP => CoordinatorKind::Group,
-        TRANSACTION if coordinator_topics::has_transactions(call).await => {
-            CoordinatorKind::Transaction
-        }
-        TRANSACTION => return Err((ErrorCode::INVALID_REQUEST, NO_TRANSACTIONS)),
+        TRANSACTION => CoordinatorKind::Transaction,
         _ => {
             return Err((
                 ErrorCode::INVALID_REQUEST,

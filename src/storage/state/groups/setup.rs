@@ -23,7 +23,6 @@ pub trait Topics {
     /// Returns the names of all topics.
     fn names(&self) -> Vec<Text>;
     /// Returns at least the names in one namespace.
-    #[doc(hidden)]
     fn names_in(&self, _namespace: &str) -> Vec<Text> {
         self.names()
     }
@@ -31,7 +30,6 @@ pub trait Topics {
     /// `None` if these changes are unknown.
     fn names_since(&self, version: u64) -> Option<Vec<Text>>;
     /// Like [`Self::names_since`], but may ignore the ACLs of other tenants than this one.
-    #[doc(hidden)]
     fn names_since_for(&self, _namespace: Option<&str>, version: u64) -> Option<Vec<Text>> {
         self.names_since(version)
     }

@@ -132,14 +132,12 @@ impl Shard for GroupShard {
 
 impl GroupShard {
     /// Returns whether the group exists.
-    #[doc(hidden)]
     #[must_use]
     pub fn has(&self, id: &Text) -> bool {
         self.groups.contains_key(id)
     }
 
     /// Lists the groups whose ids start with `namespace`.
-    #[doc(hidden)]
     #[must_use]
     pub fn list_in(&self, namespace: &str) -> Vec<ListedGroup> {
         let from = self.groups.range(Text::from(namespace)..);
@@ -149,7 +147,6 @@ impl GroupShard {
     }
 
     /// Counts the groups in a namespace other than the default one.
-    #[doc(hidden)]
     #[must_use]
     pub fn count_in(&self, namespace: &str) -> usize {
         let from = self.groups.range(Text::from(namespace)..);
@@ -158,7 +155,6 @@ impl GroupShard {
 
     /// Loads all committed groups in one call. Returns the shard and a description of each
     /// unreadable record.
-    #[doc(hidden)]
     #[must_use]
     pub fn load(
         values: &LastValues,

@@ -282,7 +282,6 @@ impl TransactionShard {
     }
 
     /// Counts the transactional IDs in a namespace other than the default one.
-    #[doc(hidden)]
     #[must_use]
     pub fn count_in(&self, namespace: &str) -> usize {
         let from = self.entries.range(Text::from(namespace)..);
@@ -290,7 +289,6 @@ impl TransactionShard {
     }
 
     /// Lets the IDs of a deleted tenant expire now. An ongoing transaction is aborted, and its ID expires as usual.
-    #[doc(hidden)]
     pub fn expire_in(&mut self, namespace: &str, now: Now) {
         let from = self
             .entries
