@@ -281,29 +281,33 @@ pub(crate) async fn add_id(
     settings: &TenantSettings,
     limit: Limit,
 ) -> Result<(), String> {
-    if settings.limit(limit).is_none() {
+    let Some(most) = settings.limit(limit) else {
         return Ok(());
-    }
-    // Returns the total with the new id, and counts it if that is allowed.
-    let try_add = || {
+    };
+    // Returns the total with the new id, and counts it if that is allowed. Other requests may have
+    // added ids to `renewed` in the meantime.
+    let try_add = |renewed: Usage| {
         let mut last = state.ids.last.lock();
-        let usage = &mut last.as_mut()?.1;
-        let count = if limit == Limit::Groups {
-            &mut usage.groups
-        } else {
-            &mut usage.transactional_ids
+        let (_, usage) = last.get_or_insert_with(|| (Instant::now(), renewed));
+        let count = match limit {
+            Limit::Groups => &mut usage.groups,
+            _ => &mut usage.transactional_ids,
         };
         let total = *count + 1;
-        *count += u64::from(Some(total) <= settings.limit(limit));
-        Some(total)
+        if total <= most {
+            *count = total;
+        }
+        total
     };
+
     let now = Instant::now();
-    renew(context, state, limit, now.checked_sub(FRESH), None).await;
-    if try_add() <= settings.limit(limit) {
+    let recent = renew(context, state, limit, now.checked_sub(FRESH), None).await;
+    if try_add(recent) <= most {
         return Ok(());
     }
-    renew(context, state, limit, Some(now), None).await;
-    state.check(settings, limit, try_add().unwrap_or(0))
+    // Only a current total may refuse the id.
+    let current = renew(context, state, limit, Some(now), None).await;
+    state.check(settings, limit, try_add(current))
 }
 
 fn metrics(context: &Context) -> (BTreeMap<String, TenantStats>, BTreeMap<String, i64>) {

@@ -28,15 +28,31 @@ struct State {
     witness: Witness,
     /// The durable lineage, which heartbeats carry. Empty until the first write is counted.
     announced: Bytes,
-    has_news: bool,
-    /// Whether the cluster version allows the state to be stored.
-    is_enabled: bool,
-    is_running: bool,
-    /// Whether a peer's heartbeat has shown, before this run began, that it has gone on from an older copy.
-    has_met_fork: bool,
+    record: Record,
+    run: Run,
     /// The term in which a reverted controller replica may have voted, and the entry that it may have
     /// acknowledged.
     controller_floor: Option<(Term, LogId)>,
+}
+
+/// How the journal's copy of the witness relates to the one in memory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Record {
+    /// There is none, and what peers report does not create one: the cluster may have yet to migrate,
+    /// and its old release could not read the journal.
+    Absent,
+    Current,
+    Outdated,
+}
+
+/// How far this process has got.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Run {
+    /// It has not written to the partitions' logs yet.
+    Starting,
+    /// A peer's heartbeat has shown that the peer has gone on from an older copy, so it never will.
+    MetFork,
+    Running,
 }
 
 impl DirectoryWitness {
@@ -46,11 +62,9 @@ impl DirectoryWitness {
         let stored = stored.filter(|it| it.own.version.directory == directory);
         let state = State {
             announced: (stored.as_ref().map(|it| it.own.to_bytes())).unwrap_or_default(),
-            is_enabled: stored.is_some(),
+            record: stored.as_ref().map_or(Record::Absent, |_| Record::Current),
             witness: stored.map_or_else(|| Witness::new(directory), Arc::unwrap_or_clone),
-            has_news: false,
-            is_running: false,
-            has_met_fork: false,
+            run: Run::Starting,
             controller_floor: None,
         };
         Arc::new(Self {
@@ -70,14 +84,13 @@ impl DirectoryWitness {
     /// Changes the state. Requires cluster version 17.
     pub fn change<T>(&self, change: impl FnOnce(&mut Witness) -> T) -> T {
         let mut state = self.state.lock();
-        (state.is_enabled, state.has_news) = (true, true);
+        state.record = Record::Outdated;
         change(&mut state.witness)
     }
 
     /// Returns whether the state has changed since it was last stored.
     pub fn has_news(&self) -> bool {
-        let state = self.state.lock();
-        state.has_news && state.is_enabled
+        self.state.lock().record == Record::Outdated
     }
 
     /// Makes the state durable, and announces it from then on. Calls must not overlap.
@@ -87,8 +100,8 @@ impl DirectoryWitness {
     pub async fn store(&self) -> io::Result<()> {
         let (witness, is_running) = {
             let mut state = self.state.lock();
-            state.has_news = false;
-            (state.witness.clone(), state.is_running)
+            state.record = Record::Current;
+            (state.witness.clone(), state.run == Run::Running)
         };
         let run = witness.own.version.run;
         let (lineage, (done, stored)) = (witness.own.to_bytes(), tokio::sync::oneshot::channel());
@@ -103,7 +116,7 @@ impl DirectoryWitness {
         let mut state = self.state.lock();
         match outcome {
             Ok(()) => state.announced = lineage,
-            Err(_) => state.has_news = true,
+            Err(_) => state.record = Record::Outdated,
         }
         outcome
     }
@@ -115,19 +128,22 @@ impl DirectoryWitness {
 
     /// Records that this process may write to its logs from now on.
     pub fn begin_run(&self, time_ms: u64) {
-        self.change(|witness| witness.begin_run(time_ms));
         let mut state = self.state.lock();
-        (state.is_running, state.controller_floor) = (true, None);
+        if state.run != Run::MetFork {
+            state.witness.begin_run(time_ms);
+            (state.record, state.run, state.controller_floor) =
+                (Record::Outdated, Run::Running, None);
+        }
     }
 
     /// Returns whether [`Self::begin_run`] has been called.
     pub fn is_running(&self) -> bool {
-        self.state.lock().is_running
+        self.state.lock().run == Run::Running
     }
 
     /// Returns whether a heartbeat has shown that the peers have continued without this directory's history.
     pub fn has_met_fork(&self) -> bool {
-        self.state.lock().has_met_fork
+        self.state.lock().run == Run::MetFork
     }
 
     /// Lets the controller replica of a reverted directory vote after `term`, for logs that reach `last`.
@@ -173,11 +189,11 @@ impl DirectoryWitness {
         self.stamps.check(receipts, || self.note_lost_entry());
     }
 
-    /// Returns what this broker has seen of a follower, or `None` below cluster version 17.
+    /// Returns what this broker has seen of a follower, or `None` before its run has begun.
     pub(crate) fn evidence_about(&self, peer: BrokerId) -> Option<Evidence> {
         let seen = {
             let state = self.state.lock();
-            state.is_running.then(|| state.witness.seen(peer))?
+            (state.run == Run::Running).then(|| state.witness.seen(peer))?
         };
         Some(Evidence {
             seen_directory: seen.map(DirectoryVersion::to_bytes).unwrap_or_default(),
@@ -185,12 +201,12 @@ impl DirectoryWitness {
         })
     }
 
-    /// Records that a log lacks an entry that it has acknowledged or sent. Below cluster version 17, the
-    /// replica only catches up again.
+    /// Records that a log lacks an entry that it has acknowledged or sent. Before the first run,
+    /// the replica only catches up again.
     pub(crate) fn note_lost_entry(&self) {
-        let is_enabled = self.state.lock().is_enabled;
+        let is_recorded = self.state.lock().record != Record::Absent;
         // If another copy is known to have run, that copy may have acknowledged the entry.
-        if is_enabled && !self.is_reverted() {
+        if is_recorded && !self.is_reverted() {
             self.add_evidence(Witness::note_lost_entry);
         }
     }
@@ -204,7 +220,7 @@ impl DirectoryWitness {
         add(&mut state.witness);
         let evidence = state.witness.evidence();
         if evidence != before {
-            (state.is_enabled, state.has_news) = (true, true);
+            state.record = Record::Outdated;
             drop(state);
             self.reverted.notify_one();
         }
@@ -224,11 +240,15 @@ impl DirectoryWitness {
         let lineage = Lineage::from_bytes(lineage)?;
         let mut state = self.state.lock();
         let observed = state.witness.observe(peer, &lineage);
-        state.has_news |= observed == Ok(true);
+        if observed == Ok(true) && state.record == Record::Current {
+            state.record = Record::Outdated;
+        }
         let seen = observed.err()?;
         // It is too late to tell the peer, so this broker must stay out.
-        let is_late = !state.is_running && lineage.judge(seen) == Verdict::Forked;
-        state.has_met_fork |= is_late;
-        (!is_late).then_some(seen)
+        if state.run != Run::Running && lineage.judge(seen) == Verdict::Forked {
+            state.run = Run::MetFork;
+            return None;
+        }
+        Some(seen)
     }
 }
