@@ -479,19 +479,16 @@ pub struct BeatRequest {
     pub claimed: ::prost::alloc::vec::Vec<Claim>,
     #[prost(message, repeated, tag = "7")]
     pub withdrawn: ::prost::alloc::vec::Vec<Group>,
-    /// The digest of what the receiver refused last.
-    #[prost(uint64, tag = "8")]
-    pub refusals: u64,
     /// What brokers claim that the receiver does not hear.
     #[prost(message, repeated, tag = "9")]
     pub relays: ::prost::alloc::vec::Vec<Relay>,
     /// Groups that the sender leads in which voters are behind.
     #[prost(message, repeated, tag = "10")]
     pub behind: ::prost::alloc::vec::Vec<Behind>,
-    /// Whether the sender's disk is full. Older brokers neither send nor read this.
+    /// Whether the sender's disk is full.
     #[prost(bool, optional, tag = "11")]
     pub is_disk_full: ::core::option::Option<bool>,
-    /// From cluster version 6 on. If it is set, `behind` only covers the groups in `claimed`.
+    /// A broker of release 0.4.0 omits it while it starts.
     #[prost(message, optional, tag = "12")]
     pub extension: ::core::option::Option<BeatExtension>,
     /// The lineage of the sender's data directory, in its stored form. From cluster version 17 on.
@@ -662,19 +659,13 @@ pub struct BeatReply {
     /// The version of the claims that the receiver knows now; 0: it has to be told all.
     #[prost(uint64, tag = "3")]
     pub version: u64,
-    /// The digest of the groups in which it does not follow the sender.
-    #[prost(uint64, tag = "4")]
-    pub refusals: u64,
-    /// Those groups, unless the beat had their digest.
-    #[prost(message, optional, tag = "5")]
-    pub refused: ::core::option::Option<Groups>,
     /// Brokers that the receiver does not hear.
     #[prost(int32, repeated, tag = "6")]
     pub unheard: ::prost::alloc::vec::Vec<i32>,
     /// Whose answer this is: another broker may listen where a peer is known to be.
     #[prost(message, optional, tag = "7")]
     pub by: ::core::option::Option<Life>,
-    /// Set if the heartbeat had an extension. It replaces `refusals` and `refused`.
+    /// Set if the heartbeat had an extension.
     #[prost(message, optional, tag = "8")]
     pub extension: ::core::option::Option<BeatReplyExtension>,
     /// A version of the sender's directory that its lineage does not descend from, in its stored form.
@@ -768,6 +759,9 @@ pub struct Introduction {
     /// The highest level that it knows. 0 is 1: the first released version says none.
     #[prost(uint32, tag = "8")]
     pub newest_level: u32,
+    /// The lowest level at which it serves clients. 0 is 1: releases up to 0.4.0 serve at every level.
+    #[prost(uint32, tag = "9")]
+    pub oldest_level: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MakeReadyRequest {

@@ -20,6 +20,7 @@ mod keys;
 pub mod lenient;
 mod listener;
 mod load;
+mod migration;
 mod principal_rules;
 mod problem;
 mod queues;
@@ -33,7 +34,6 @@ mod value;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-#[doc(hidden)]
 pub use amqp::Amqp;
 pub use entries::{ConfigEntry, entries};
 pub use environment::kafka_hint;
@@ -44,6 +44,7 @@ pub use kerberos::{Kerberos, KerberosRules};
 pub use keys::REQUEST_BYTES_MAX;
 use listener::ListenerOptions;
 pub use listener::{ClientCertificates, Listener, Protocol};
+pub use migration::MigrationEffect;
 use ottla_base::ids::BrokerId;
 pub use principal_rules::PrincipalRules;
 pub use problem::{Problem, Problems, ValueOrigin};
@@ -88,7 +89,6 @@ pub struct Config {
     /// The HTTP gateway.
     pub gateway: Gateway,
     /// The AMQP port.
-    #[doc(hidden)]
     pub amqp: Amqp,
     /// The object store for tiered storage and backups.
     pub storage: Storage,
@@ -103,7 +103,6 @@ pub struct Config {
     /// The cluster links.
     pub links: Links,
     /// The Iceberg tables.
-    #[doc(hidden)]
     pub tables: Tables,
     /// Delegation tokens.
     pub delegation_tokens: DelegationTokens,
@@ -253,6 +252,8 @@ pub struct Cluster {
     pub seeds: Vec<HostPort>,
     /// Addresses that lead to any broker of the cluster, at which a starting broker announces itself.
     pub discovery: Vec<HostPort>,
+    /// What a migration may do. Only a flag sets this, because an older release would reject the key.
+    pub migrate_accept: Vec<MigrationEffect>,
     /// For how long a broker that is asked to stop waits until no partition needs it.
     pub stop_wait_seconds: u32,
     /// Whether replicas are automatically reassigned to brokers that have fewer, such as a newly
@@ -479,6 +480,7 @@ impl Default for Cluster {
             advertise: None,
             seeds: Vec::new(),
             discovery: Vec::new(),
+            migrate_accept: Vec::new(),
             stop_wait_seconds: 0,
             balance: true,
             replace_dead_broker_seconds: 0,

@@ -41,6 +41,11 @@ impl Membership {
             ));
         }
 
+        if self.controller.read(ClusterMetadata::needs_migration) {
+            let why = "the contacted broker is still starting, or waits for a migration";
+            return JoinOutcome::Unavailable(why.to_owned());
+        }
+
         let in_use = format!(
             "broker {} is already running with a different data directory: give each broker a unique \
              broker.id",
@@ -120,11 +125,7 @@ impl Membership {
         });
 
         let mut seen = Vec::new();
-        if may_replace
-            && self
-                .controller
-                .read(ClusterMetadata::keeps_missing_replicas)
-        {
+        if may_replace {
             seen = Box::pin(self.seen_by_peers(join)).await;
         }
         let is_flawed = self.node.flaws().has(Flaw::OnlyCopyReplaced);
@@ -144,7 +145,7 @@ impl Membership {
             if replaces && !may_replace {
                 return Ok((Vec::new(), None));
             }
-            let keeps_replicas = controller.keeps_missing_replicas() && !(is_flawed && is_empty);
+            let keeps_replicas = !(is_flawed && is_empty);
             Ok((
                 join.decide(controller, keeps_replicas, &seen)?,
                 Some(replaces),

@@ -19,9 +19,9 @@ use ottla_rpc::calls;
 use ottla_security::Security;
 use ottla_server::Context;
 use ottla_server::configs::default_replication_factor;
+use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::names::{check_name, is_internal};
 use ottla_state::metadata::topics::{NewTopic, TopicDefaults};
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::BrokerError;
@@ -172,16 +172,6 @@ async fn write_to_topic(context: &Context, name: &str, lines: &[String]) -> Resu
         .link(leader)
         .filter(|_| leader != context.broker)
     {
-        Some(_)
-            if context.controller.read(ClusterMetadata::cluster_version)
-                < ClusterVersion::SECURITY =>
-        {
-            return Err(
-                "the topic's leader is another broker, which accepts audit lines only after \
-                 `ottla cluster upgrade`"
-                    .to_owned(),
-            );
-        }
         Some(link) => calls::append_audit(&link, id, batch.build())
             .await
             .map_err(|error| error.to_string())?,

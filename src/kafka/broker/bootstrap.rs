@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use crate::env::Env;
 use crate::error::BrokerError;
 use crate::identity::{InitialIdentity, announce, directory};
+use crate::migration::peers::{PeerRelease, release_at};
 use crate::registration::{InterBrokerPort, SEED_POLL_INTERVAL};
 use crate::retry::WaitLogger;
 
@@ -36,14 +37,14 @@ pub(super) async fn find_cluster(
     ids: (String, String),
     endpoints: &Endpoints,
     max_version: ClusterVersion,
-    may_found: impl Fn(ClusterVersion) -> Result<(), BrokerError>,
+    may_found: impl Fn() -> Result<(), BrokerError>,
 ) -> Result<(InitialIdentity, Vec<Peer>), BrokerError> {
-    let max_version = max_version.min(ClusterVersion::NEWEST);
+    let max_version = max_version.clamp(ClusterVersion::OLDEST_SERVED, ClusterVersion::NEWEST);
     match port {
         Some(port) if is_new => {
             return bootstrap_or_join(env, port, &ids, endpoints, max_version, may_found).await;
         }
-        None if is_new => may_found(max_version)?,
+        None if is_new => may_found()?,
         _ => {}
     }
     Ok((
@@ -59,7 +60,7 @@ async fn bootstrap_or_join(
     (cluster_id, drawn): &(String, String),
     endpoints: &Endpoints,
     max_version: ClusterVersion,
-    may_found: impl Fn(ClusterVersion) -> Result<(), BrokerError>,
+    may_found: impl Fn() -> Result<(), BrokerError>,
 ) -> Result<(InitialIdentity, Vec<Peer>), BrokerError> {
     let (disk, drawn) = (Arc::clone(&env.disk), drawn.clone());
     let directory_id = &on_disk(&env.disk, Lane::Read, move || announce(&disk, &drawn)).await??;
@@ -73,7 +74,12 @@ async fn bootstrap_or_join(
         let suspect = misdirected(&me, &answers);
         suspect_since = suspect.map(|_| suspect_since.unwrap_or_else(Instant::now));
 
-        match step(&me, &answers).map_err(|trouble| BrokerError::Cluster(trouble.to_string()))? {
+        let next = step(&me, &answers).map_err(|it| BrokerError::Cluster(it.to_string()))?;
+        let next = match older_seed(env, port, &next, &answers).await {
+            Some(why) => BootstrapStep::Wait(why),
+            None => next,
+        };
+        match next {
             BootstrapStep::Found if opened.elapsed() < BOOTSTRAP_DELAY => {}
             BootstrapStep::Found if called.is_some() => waiting.log_reason(&format!(
                 "not bootstrapping a new cluster, because brokers of cluster {} consider this \
@@ -95,7 +101,7 @@ async fn bootstrap_or_join(
                     .flatten()
                     .map(|seed| seed.newest)
                     .fold(max_version, ClusterVersion::min);
-                may_found(level)?;
+                may_found()?;
                 tracing::info!(cluster = cluster_id, "bootstrapped a new cluster");
                 return Ok((
                     InitialIdentity::new_cluster(cluster_id.clone(), directory_id.clone(), level),
@@ -131,6 +137,45 @@ async fn bootstrap_or_join(
         }
         tokio::time::sleep(SEED_POLL_INTERVAL).await;
     }
+}
+
+/// Returns why the step must wait, if it would lead into a cluster that this broker cannot serve in.
+async fn older_seed(
+    env: &Env,
+    port: &InterBrokerPort,
+    next: &BootstrapStep,
+    answers: &BTreeMap<String, Option<Introduction>>,
+) -> Option<String> {
+    let needed = ClusterVersion::OLDEST_SERVED;
+    let mut seeds = answers
+        .iter()
+        .filter_map(|(at, it)| Some((at, it.as_ref()?)));
+    if let Some((address, _)) = seeds.clone().find(|(_, it)| it.newest < needed) {
+        return Some(format!(
+            "the seed {address} runs a release that lacks cluster version {needed}: migrate its cluster \
+             first, or run this release on every seed of a new cluster"
+        ));
+    }
+    let BootstrapStep::Join {
+        address,
+        cluster_id,
+    } = next
+    else {
+        return None;
+    };
+    // Release 0.4.0 admits brokers at any cluster version.
+    seeds.find(|(at, it)| *at == address && it.oldest < needed)?;
+    let member = Introduction {
+        cluster_id: Some(cluster_id.clone()),
+        ..port.handler.me()
+    };
+    let found = release_at(&env.network, port, address, &member).await;
+    (!matches!(found, Some((_, PeerRelease::Migrated)))).then(|| {
+        format!(
+            "the seed {address} does not run at cluster version {needed}: run `ottla cluster \
+             upgrade --apply` with its release first"
+        )
+    })
 }
 
 async fn query_seeds(

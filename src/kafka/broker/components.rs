@@ -27,10 +27,10 @@ use ottla_raft::{Node, Peers};
 use ottla_rpc::Peer;
 use ottla_security::Security;
 use ottla_state::metadata::storage::DirectoryOrigin;
-use ottla_state::metadata::{ClusterVersion, DirectoryId, Endpoints};
+use ottla_state::metadata::{DirectoryId, Endpoints};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use storage::{open_data_dir, start_flusher};
+use storage::{begin_run, open_data_dir, start_flusher};
 
 use crate::bootstrap;
 use crate::directory::check::DirectoryCheck;
@@ -41,13 +41,13 @@ use crate::failure_timeout;
 use crate::identity::{DataDir, IdentityError, RunState};
 use crate::listeners::Listeners;
 use crate::long_leases;
+use crate::migration::gate;
 use crate::partitions;
 use crate::partitions::Partitions;
 use crate::reassignment::Reassignment;
 use crate::registration;
 use crate::registration::Membership;
 use crate::tasks::Tasks;
-use crate::upgrade;
 
 /// The components of a broker, except for its listeners.
 pub(crate) struct BrokerComponents {
@@ -57,6 +57,8 @@ pub(crate) struct BrokerComponents {
     pub(crate) partitions: Arc<Partitions>,
     /// Applies replica reassignments and leadership transfers. `None` on a standalone broker.
     pub(crate) reassignment: Option<Arc<Reassignment>>,
+    /// Whether the controller was opened to migrate the cluster.
+    pub(crate) migrates: bool,
 }
 
 impl BrokerComponents {
@@ -72,25 +74,28 @@ impl BrokerComponents {
         let mut random = StdRng::seed_from_u64(env.seed);
         let ids = (random_kafka_id(&mut random), random_kafka_id(&mut random));
         let endpoints = endpoints(config, listeners, port);
-        let may_found = |level| {
-            listeners.check_can_bootstrap(config, port.is_some_and(|port| port.is_public), level)
-        };
+        let may_found =
+            || listeners.check_can_bootstrap(config, port.is_some_and(|port| port.is_public));
         let version = tuning.bootstrap_version;
         let (founding, mut known) =
             bootstrap::find_cluster(env, port, is_new, ids, &endpoints, version, may_found).await?;
 
-        let (mut home, journal, page_cache_topics) = open_data_dir(config, env, founding).await?;
+        let (home, journal) = open_data_dir(config, env, founding).await?;
+        let mut home = Arc::new(home);
+        let migrates =
+            !is_new && Box::pin(gate::pass(config, env, port, (&home, &journal))).await?;
+        let page_cache_topics = begin_run(env, &home, &journal).await?;
         let directories = Directories::open(&home.identity, &journal, env.flaws);
         if let Some(port) = port {
             port.handler.report_on(&directories);
         }
         if let Some(port) = port.filter(|_| !is_new) {
             let check = DirectoryCheck::new(env, port, &directories, &endpoints, earlier_peers);
-            let checked = Box::pin(check.run(&mut home)).await;
+            let exclusive = Arc::get_mut(&mut home).expect("no task has the directory yet");
+            let checked = Box::pin(check.run(exclusive)).await;
             known = checked.inspect_err(|_| home.record_if_sync_failed())?;
         }
 
-        let home = Arc::new(home);
         let (metrics, clean) = (metrics(config, env, &home, &security), home.was_clean());
         let flusher = start_flusher(env, tuning, &home, &metrics, random.random())
             .await?
@@ -100,7 +105,7 @@ impl BrokerComponents {
         let (tasks, seed) = (Arc::<Tasks>::default(), random.random());
         let had_long_leases = port.is_some() && long_leases::were_granted(&env.disk).await?;
         let inherited = match port {
-            Some(_) => failure_timeout::inherit(config, &home, &env.disk, &tasks).await?,
+            Some(_) => failure_timeout::inherit(config, &env.disk, &tasks).await?,
             None => Timing::default(),
         };
         let node = start_node(
@@ -110,7 +115,7 @@ impl BrokerComponents {
             port,
             &known,
             (&tasks, &directories.witness, clock),
-            (had_long_leases, inherited),
+            inherited,
         )?;
         let inherited_until = had_long_leases.then(|| node.inherit_long_leases());
 
@@ -128,7 +133,6 @@ impl BrokerComponents {
         };
         let controller =
             replica_repair.set_controller(Arc::new(partitions::open::controller(parts).await?));
-        upgrade::enable_features_when_supported(&node, &controller, &tasks);
         if port.is_some() {
             let (node, controller) = (Arc::clone(&node), Arc::clone(&controller));
             let grant = long_leases::grant_when_needed;
@@ -207,6 +211,7 @@ impl BrokerComponents {
             membership,
             partitions: Arc::new(partitions),
             reassignment,
+            migrates,
         })
     }
 
@@ -334,7 +339,7 @@ fn start_node(
     port: Option<&registration::InterBrokerPort>,
     known: &[Peer],
     (tasks, witness, clock): (&Tasks, &Arc<DirectoryWitness>, &Arc<ClusterClock>),
-    (had_long_leases, inherited): (bool, Timing),
+    inherited: Timing,
 ) -> Result<Arc<Node>, BrokerError> {
     let (me, beats) = (config.broker.id, port.map(|port| port.beats.handle()));
     let (network, pace) = (
@@ -349,15 +354,6 @@ fn start_node(
     node.set_timing(failure_timeout::configured(config), inherited);
     node.watch_disk(&env.disk);
     node.watch_machine(witness, clock);
-    // Avoid heartbeats to every broker of a large cluster while the controller's state is loading.
-    // The directory of a broker that has just joined has the format of the cluster version.
-    let joined_version = ClusterVersion(home.identity.format_version);
-    if had_long_leases
-        || node.timing() != Timing::default()
-        || (!known.is_empty() && joined_version >= ClusterVersion::SPARSE_HEARTBEATS)
-    {
-        node.use_incremental_heartbeats();
-    }
     if let Some(port) = port {
         for (other, address) in known.iter().filter(|(other, _)| *other != me) {
             node.add_peer(*other, address).map_err(|error| {

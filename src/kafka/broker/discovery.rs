@@ -28,6 +28,7 @@ pub async fn greet(network: &Arc<dyn Network>, address: &str) -> Result<String, 
         address: own.unwrap_or_default(),
         seeds: Vec::new(),
         newest: ClusterVersion::NEWEST,
+        oldest: ClusterVersion::OLDEST_SERVED,
     };
     let hello = calls::hello(network, address, &me).await;
     Ok(hello.map_err(|it| it.to_string())?.me.cluster_name)

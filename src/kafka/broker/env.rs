@@ -50,8 +50,8 @@ pub struct Tuning {
     /// How long a replica keeps its Raft log after compacting, for the benefit of replicas that
     /// have not compacted yet.
     pub cut_patience: Duration,
-    /// The highest cluster version at which this broker bootstraps a new cluster. Tests lower it to
-    /// run the code paths of clusters that have not been upgraded yet.
+    /// The highest cluster version at which this broker bootstraps a new cluster. Tests lower it, at
+    /// most to [`ClusterVersion::OLDEST_SERVED`], for clusters that have not been upgraded yet.
     pub bootstrap_version: ClusterVersion,
     /// The size at which a partition's next object is uploaded.
     pub object_bytes: u64,

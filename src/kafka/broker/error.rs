@@ -3,6 +3,7 @@
 use ottla_flush::blocking::DiskStopped;
 use ottla_log::journal::JournalError;
 use ottla_raft::StartError;
+use ottla_state::metadata::ClusterVersion;
 
 use crate::identity::IdentityError;
 
@@ -21,6 +22,9 @@ pub enum BrokerError {
     /// The broker cannot bootstrap, join or rejoin a cluster.
     #[error("{0}")]
     Cluster(String),
+    /// The cluster version is too low to serve clients, and cannot be raised.
+    #[error("cannot migrate to cluster version {version}: {0}", version = ClusterVersion::OLDEST_SERVED)]
+    Migration(String),
     /// A certificate or secret is unusable, or a port would be exposed without authentication.
     #[error("{0}")]
     Security(String),

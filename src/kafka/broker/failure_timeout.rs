@@ -8,11 +8,10 @@ use ottla_config::Config;
 use ottla_flush::blocking::on_disk;
 use ottla_log::disk::{Disk, Lane};
 use ottla_raft::liveness::Timing;
-use ottla_state::metadata::ClusterVersion;
 use serde::Deserialize;
 
 use crate::error::BrokerError;
-use crate::identity::{self, DataDir, IdentityError};
+use crate::identity::{self, IdentityError};
 use crate::tasks::Tasks;
 
 const FILE: &str = identity::file_names::FAILURE_TIMEOUT;
@@ -47,20 +46,9 @@ async fn store(disk: Arc<dyn Disk>, milliseconds: u32) -> Result<(), BrokerError
 /// Records the configured failure timeout, and returns that of the previous process.
 pub(crate) async fn inherit(
     config: &Config,
-    home: &DataDir,
     disk: &Arc<dyn Disk>,
     tasks: &Tasks,
 ) -> Result<Timing, BrokerError> {
-    let (needed, version) = (
-        ClusterVersion::BROKER_HEALTH,
-        ClusterVersion(home.identity.format_version),
-    );
-    if version < needed && configured(config) != Timing::default() {
-        return Err(BrokerError::Cluster(format!(
-            "cluster.failure_timeout_ms needs cluster version {needed}, but this cluster has \
-             {version}: start without it, and run `ottla cluster upgrade`"
-        )));
-    }
     let source = Arc::clone(disk);
     let stored = on_disk(disk, Lane::Read, move || {
         identity::read::<Stored>(&source, FILE)

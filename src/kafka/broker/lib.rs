@@ -12,7 +12,6 @@ mod compaction;
 mod components;
 mod data_dir_watch;
 pub mod directory;
-#[doc(hidden)]
 pub mod discovery;
 mod disk_report;
 mod env;
@@ -26,6 +25,7 @@ mod isolated_health;
 mod lifecycle;
 mod listeners;
 mod long_leases;
+mod migration;
 mod otlp;
 mod partition_scan;
 mod partitions;

@@ -184,7 +184,6 @@ impl Broker {
         );
         crate::history::start_activity_sampling(partitions, &context);
         let admin = health::start_admin(&config, &context, partitions, stopping.clone()).await?;
-        wal::follow_version(&partitions.flusher, &partitions.controller);
         wal::activate(&env.disk, home, &partitions.flusher).await?;
         let kafka_addresses = listeners.addresses();
         let listener = tokio::spawn(server::serve_all(

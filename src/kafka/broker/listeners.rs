@@ -9,7 +9,7 @@ use ottla_net as net;
 use ottla_net::Network;
 use ottla_server::listener::OpenListener;
 use ottla_state::access::{AccessChange, AdvertisedListener};
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion, Record};
+use ottla_state::metadata::{ClusterMetadata, Record};
 
 use crate::error::BrokerError;
 
@@ -82,7 +82,7 @@ impl Listeners {
         &self,
         controller: &ClusterMetadata,
         broker: BrokerId,
-    ) -> Result<Option<Record>, String> {
+    ) -> Option<Record> {
         let advertised = |it: &Arc<OpenListener>| AdvertisedListener {
             name: it.config.name.clone(),
             host: it.advertised.host.clone(),
@@ -99,18 +99,9 @@ impl Listeners {
             .map_or(&[][..], Vec::as_slice)
             == listeners
         {
-            return Ok(None);
+            return None;
         }
-        if controller.cluster_version() < ClusterVersion::SECURITY {
-            return Err(
-                "the cluster version supports only a single PLAINTEXT listener: start with one, \
-                 and run `ottla cluster upgrade` first"
-                    .to_owned(),
-            );
-        }
-        Ok(Some(Record::Access(AccessChange::Listeners(
-            broker, listeners,
-        ))))
+        Some(Record::Access(AccessChange::Listeners(broker, listeners)))
     }
 
     /// Lists the ports that give unauthenticated remote clients full access. Returns `None` if
@@ -145,9 +136,8 @@ impl Listeners {
         &self,
         config: &Config,
         is_cluster_public: bool,
-        level: ClusterVersion,
     ) -> Result<(), BrokerError> {
-        let is_enforced = config.security.has_super_user() && level >= ClusterVersion::SECURITY;
+        let is_enforced = config.security.has_super_user();
         let Some(open) = self.unauthenticated_ports(config, is_cluster_public, is_enforced) else {
             return Ok(());
         };

@@ -31,8 +31,8 @@ use ottla_rpc::{
     Peer, Quorum, calls,
 };
 use ottla_state::metadata::balance::DiskReport;
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion, DirectoryId, Endpoints};
-use tokio::sync::watch;
+use ottla_state::metadata::{BROKERS_MAX, ClusterMetadata, ClusterVersion, DirectoryId, Endpoints};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -45,6 +45,8 @@ use crate::env::Env;
 use crate::error::BrokerError;
 use crate::identity::{DataDir, Identity};
 use crate::listeners::Listeners;
+use crate::migration::Migration;
+use crate::migration::gate::FormatRequest;
 use crate::partitions::divergence::first_lost_entry;
 use crate::retry::WaitLogger;
 use crate::tasks::Tasks;
@@ -95,6 +97,10 @@ pub(super) struct ClusterHandler {
     me: Mutex<Introduction>,
     /// The id of a cluster whose brokers connected to this broker before it had joined any cluster.
     called: Mutex<Option<String>>,
+    /// The brokers of this cluster that have called while the controller was closed. The addresses in
+    /// its log may be outdated.
+    early_callers: Mutex<BTreeMap<BrokerId, String>>,
+    gate: OnceLock<mpsc::Sender<FormatRequest>>,
     node: OnceLock<Arc<Node>>,
     membership: OnceLock<Weak<Membership>>,
     transactions: OnceLock<Weak<Transactions>>,
@@ -160,10 +166,13 @@ impl InterBrokerPort {
                 .map(ToString::to_string)
                 .collect(),
             newest: ClusterVersion::NEWEST,
+            oldest: ClusterVersion::OLDEST_SERVED,
         };
         let handler = ClusterHandler {
             me: Mutex::new(me),
             called: Mutex::default(),
+            early_callers: Mutex::default(),
+            gate: OnceLock::new(),
             node: OnceLock::new(),
             membership: OnceLock::new(),
             transactions: OnceLock::new(),
@@ -247,6 +256,22 @@ impl ClusterHandler {
     /// Starts to exchange reports about data directories.
     pub(super) fn report_on(&self, directories: &Arc<Directories>) {
         self.directories.get_or_init(|| Arc::clone(directories));
+    }
+
+    /// Passes requests to raise the directory's format to `gate`, until the controller is open.
+    pub(super) fn wait_at_gate(&self, gate: mpsc::Sender<FormatRequest>) {
+        self.gate.get_or_init(|| gate);
+    }
+
+    pub(super) fn early_callers(&self) -> BTreeMap<BrokerId, String> {
+        self.early_callers.lock().clone()
+    }
+
+    /// Returns `None` if the broker is not waiting at the gate.
+    async fn raise_format_at_gate(&self, level: ClusterVersion) -> Option<Result<(), String>> {
+        let (reply, replied) = oneshot::channel();
+        self.gate.get()?.send((level, reply)).await.ok()?;
+        replied.await.ok()
     }
 
     /// Returns this broker's report about data directories.
@@ -352,9 +377,14 @@ impl ClusterHandler {
             }
         }
 
-        if let Some(node) = self.node.get()
-            && let Err(error) = node.add_peer(from.broker, &from.address)
-        {
+        let Some(node) = self.node.get() else {
+            let mut callers = self.early_callers.lock();
+            if callers.len() < BROKERS_MAX {
+                callers.insert(from.broker, from.address.clone());
+            }
+            return PeerStatus::Known;
+        };
+        if let Err(error) = node.add_peer(from.broker, &from.address) {
             tracing::warn!(broker = from.broker.0, address = from.address, %error, "a broker's address cannot be used");
         }
         PeerStatus::Known
@@ -504,12 +534,13 @@ impl MembershipHandler for ClusterHandler {
         level: ClusterVersion,
     ) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
+            if self.me().directory != directory {
+                return Err("the broker has a different data directory".to_owned());
+            }
             match self.membership() {
-                Some(_) if self.me().directory != directory => {
-                    Err("the broker has a different data directory".to_owned())
-                }
                 Some(membership) => membership.upgrade_data_dir(level).await,
-                None => Err("the broker is still starting".to_owned()),
+                None => (self.raise_format_at_gate(level).await)
+                    .unwrap_or_else(|| Err("the broker is still starting".to_owned())),
             }
         })
     }
@@ -779,8 +810,8 @@ impl Membership {
         Err(BrokerError::Cluster(fork_message("the controller")))
     }
 
-    /// Waits until this broker has caught up with the controller log, then registers its addresses
-    /// with the controller.
+    /// Waits until this broker has caught up with the controller log and any migration is complete,
+    /// then registers its addresses with the controller.
     ///
     /// # Errors
     /// Fails if the cluster has removed or replaced this broker, or if the seeds belong to another
@@ -789,6 +820,7 @@ impl Membership {
         &self,
         port: &InterBrokerPort,
         listeners: &Listeners,
+        mut migration: Migration<'_>,
         (directories, clock): (&Directories, &dyn Clock),
     ) -> Result<(), RegisterError> {
         let mut waiting = WaitLogger::default();
@@ -812,18 +844,17 @@ impl Membership {
                 self.check_not_diverged().await?;
                 directories.begin_run(&self.controller, clock).await;
             }
-            if self.controller.catch_up().await {
+            let is_current = self.controller.catch_up().await;
+            if is_current {
                 self.refresh_peers();
                 self.controller.read(|it| self.check_registered(it))?;
-
+            }
+            let is_migrated = Box::pin(migration.advance(is_current)).await?;
+            if is_current && is_migrated {
                 // A directory restored from a backup may have an older format than the cluster
                 // version.
                 let level = self.controller.read(ClusterMetadata::cluster_version);
-                if level > ClusterVersion::FIRST {
-                    self.upgrade_data_dir(level)
-                        .await
-                        .map_err(BrokerError::Cluster)?;
-                }
+                (self.upgrade_data_dir(level).await).map_err(BrokerError::Cluster)?;
 
                 let endpoints = self.endpoints();
                 let join = |controller: &ClusterMetadata| {
@@ -831,8 +862,7 @@ impl Membership {
                     let mut records = controller
                         .decide_join(self.broker, directory, &endpoints)
                         .records;
-                    let listening = listeners.registration_record(controller, self.broker);
-                    records.extend(listening.map_err(BrokerError::Cluster)?);
+                    records.extend(listeners.registration_record(controller, self.broker));
                     Ok((records, ()))
                 };
                 match self.controller.change(join).await {
@@ -847,7 +877,7 @@ impl Membership {
                     Err(ChangeError::Refused(error)) => return Err(error),
                     Err(ChangeError::Unavailable(error)) => waiting.log_reason(&error.to_string()),
                 }
-            } else {
+            } else if !is_current {
                 let why = match self.controller.leader() {
                     None => "the controller has no leader: a majority of its voters must be online",
                     Some(_) => "the controller leader is not responding",

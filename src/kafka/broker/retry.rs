@@ -75,11 +75,24 @@ impl WaitLogger {
     }
 
     pub(super) fn log_reason(&mut self, why: &str) {
-        if self.logged.should_log(why)
-            || self.at.is_none_or(|at| at.elapsed() > LOG_REPEAT_INTERVAL)
-        {
+        if self.is_due(why) {
             tracing::info!(why, "waiting for the cluster");
+        }
+    }
+
+    pub(super) fn log_migration_obstacle(&mut self, why: &str) {
+        if self.is_due(why) {
+            let version = ottla_state::metadata::ClusterVersion::OLDEST_SERVED;
+            tracing::warn!(why, "cannot migrate to cluster version {version}");
+        }
+    }
+
+    fn is_due(&mut self, why: &str) -> bool {
+        let is_due = self.logged.should_log(why)
+            || self.at.is_none_or(|at| at.elapsed() > LOG_REPEAT_INTERVAL);
+        if is_due {
             self.at = Some(Instant::now());
         }
+        is_due
     }
 }

@@ -18,6 +18,7 @@ use crate::env::{Env, Tuning};
 use crate::error::BrokerError;
 use crate::identity::{self, DataDir};
 use crate::listeners::Listeners;
+use crate::migration::Migration;
 use crate::registration::{InterBrokerPort, RegisterError};
 use crate::remote_offsets;
 
@@ -57,18 +58,24 @@ impl Startup<'_> {
             )
             .await?;
             parts.register_leadership_callback();
+            let (membership, partitions) = (&parts.membership, &parts.partitions);
+            let migration = |port| Migration::new(self.config, membership, port, parts.migrates);
             let Some(port) = port else {
+                Box::pin(migration(None).run_alone()).await?;
                 return Ok((parts, None));
             };
 
-            let (membership, partitions) = (&parts.membership, &parts.partitions);
             remote_offsets::serve(&partitions.node, &partitions.replicas);
             membership.refresh_peers();
             let caller = || (Arc::clone(&membership.network), port.handler.me());
             partitions.directories.caller.get_or_init(caller);
             port.serve_all(membership, &partitions.transactions, &partitions.queues);
             let machine = (&*partitions.directories, &*env.clock);
-            match membership.register(&port, self.listeners, machine).await {
+            let migration = migration(Some(&port));
+            match membership
+                .register(&port, self.listeners, migration, machine)
+                .await
+            {
                 Ok(()) => return Ok((parts, Some(port))),
                 Err(RegisterError::Failed(error)) => return Err(error),
                 Err(RegisterError::CheckAgain) => {}

@@ -50,7 +50,6 @@ pub struct RecoveryPlan {
     /// Partitions without a surviving replica.
     pub gone: Vec<NamedPartition>,
     /// The outcome of each partition in `recovered` and `gone`.
-    #[doc(hidden)]
     pub outcomes: BTreeMap<NamedPartition, LossOutcome>,
 }
 
@@ -111,7 +110,6 @@ pub(crate) fn usable_identity(
 ///
 /// # Errors
 /// Fails like [`unsafe_recover`].
-#[doc(hidden)]
 pub fn recover_without(
     disk: &Arc<dyn Disk>,
     (lost, reverted): (&[BrokerId], &[BrokerId]),

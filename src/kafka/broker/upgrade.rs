@@ -6,19 +6,17 @@ use std::sync::{Arc, Weak};
 
 use futures::future::join_all;
 use ottla_base::ids::BrokerId;
-use ottla_controller::ControllerHandle;
 use ottla_flush::blocking::on_disk;
-use ottla_log::disk::Lane;
+use ottla_log::disk::{Disk, Lane};
 use ottla_net::BoxFuture;
-use ottla_raft::Node;
 use ottla_rpc::{Introduction, calls};
 use ottla_server::Upgrade;
 use ottla_state::metadata::{
     Broker, ClusterMetadata, ClusterVersion, ControllerError, DirectoryId,
 };
 
+use crate::identity::DataDir;
 use crate::registration::{ClusterHandler, InterBrokerPort, Membership};
-use crate::tasks::Tasks;
 
 /// Handles client requests to raise the cluster version.
 pub(super) struct Upgrader {
@@ -42,7 +40,7 @@ impl Upgrader {
         })
     }
 
-    async fn raise_cluster_version(
+    pub(super) async fn raise_cluster_version(
         &self,
         membership: &Membership,
         to: ClusterVersion,
@@ -54,18 +52,14 @@ impl Upgrader {
                     .to_owned(),
             );
         }
+        membership.refresh_peers();
+        let addresses = BTreeMap::from_iter(membership.node.peers().addresses());
         let (level, known) = membership.controller.read(|controller| {
-            let address = |broker: &Broker| {
-                broker
-                    .endpoints
-                    .as_ref()
-                    .map(|endpoints| endpoints.cluster.clone())
-                    .unwrap_or_default()
-            };
+            // A broker that waits for a migration has only announced its address.
             let known = |(id, broker): (BrokerId, &Broker)| RegisteredBroker {
                 id,
                 directory: broker.directory,
-                address: address(broker),
+                address: addresses.get(&id).cloned().unwrap_or_default(),
             };
             (
                 controller.cluster_version(),
@@ -84,8 +78,7 @@ impl Upgrader {
             .iter()
             .filter(|broker| broker.id != membership.broker)
             .collect();
-        // Check that every broker supports the target version first, because older releases do not
-        // implement the RPCs below.
+        // No directory may change unless every broker supports the target version.
         if !others.is_empty() {
             let me = self
                 .handler
@@ -130,36 +123,6 @@ impl Upgrader {
         raised.map_err(|error| error.to_string())?;
         tracing::info!(level = to.0, "raised the cluster version");
         Ok(())
-    }
-}
-
-/// Switches to newer inter-broker formats as soon as the applied cluster version allows them.
-pub(super) fn enable_features_when_supported(
-    node: &Arc<Node>,
-    controller: &Arc<ControllerHandle>,
-    tasks: &Tasks,
-) {
-    // Subscribe before the first check, so that an upgrade between the two is not missed.
-    let mut applied = controller.decided();
-    let (node, controller) = (Arc::clone(node), Arc::clone(controller));
-    let try_enable = move || {
-        let version = controller.read(ClusterMetadata::cluster_version);
-        if version >= ClusterVersion::FRAMED_APPENDS {
-            node.peers().use_framed_appends();
-        }
-        if version >= ClusterVersion::SPARSE_HEARTBEATS {
-            node.use_incremental_heartbeats();
-        }
-        let has_all = version >= ClusterVersion::BROKER_HEALTH;
-        if has_all {
-            node.use_health();
-        }
-        has_all
-    };
-
-    // Check before any partition opens, so that a restarted broker does not begin with gRPC.
-    if !try_enable() {
-        tasks.spawn(async move { while applied.changed().await.is_ok() && !try_enable() {} });
     }
 }
 
@@ -215,19 +178,27 @@ impl Upgrade for Upgrader {
 }
 
 impl Membership {
-    /// Raises the data directory's format to the cluster version `level`, so that older releases
-    /// can no longer open it.
     pub(super) async fn upgrade_data_dir(&self, level: ClusterVersion) -> Result<(), String> {
-        if level > ClusterVersion::NEWEST {
-            return Err(format!(
-                "the broker supports cluster versions up to {}",
-                ClusterVersion::NEWEST
-            ));
-        }
-        let home = Arc::clone(&self.home);
-        let raised = on_disk(&self.disk, Lane::Flush, move || home.raise(level)).await;
-        raised
-            .map_err(|error| error.to_string())?
-            .map_err(|error| error.to_string())
+        raise_format(&self.disk, &self.home, level).await
     }
+}
+
+/// Raises the data directory's format to the cluster version `level`, so that older releases can no
+/// longer open it.
+pub(super) async fn raise_format(
+    disk: &Arc<dyn Disk>,
+    home: &Arc<DataDir>,
+    level: ClusterVersion,
+) -> Result<(), String> {
+    if level > ClusterVersion::NEWEST {
+        return Err(format!(
+            "the broker supports cluster versions up to {}",
+            ClusterVersion::NEWEST
+        ));
+    }
+    let home = Arc::clone(home);
+    let raised = on_disk(disk, Lane::Flush, move || home.raise(level)).await;
+    raised
+        .map_err(|error| error.to_string())?
+        .map_err(|error| error.to_string())
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_base::flaws::Flaws;
-use ottla_controller::ControllerHandle;
 use ottla_flush::Flusher;
 use ottla_flush::blocking::on_disk;
 use ottla_log::disk::{Disk, Lane};
@@ -14,7 +13,6 @@ use ottla_log::journal::Journal;
 use ottla_log::wal;
 use ottla_log::wal::{Wal, WalReplayReport};
 use ottla_log::witness::Witness;
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 use tokio::sync::watch;
 
 use crate::error::BrokerError;
@@ -110,7 +108,7 @@ pub(super) fn open(
 }
 
 /// Marks the data directory as using the WAL, and unpauses the WAL. This is the last step of
-/// startup, so that after a failed start, releases without a WAL can still open the directory.
+/// startup, so that an older release can still open the directory until its migration.
 pub(super) async fn activate(
     disk: &Arc<dyn Disk>,
     home: &Arc<DataDir>,
@@ -119,6 +117,7 @@ pub(super) async fn activate(
     let Some(wal) = flusher.wal() else {
         return Ok(());
     };
+    wal.record_lengths();
     loop {
         let home = Arc::clone(home);
         match unless_full(on_disk(disk, Lane::Read, move || home.set_wal_in_use(true)).await?) {
@@ -149,25 +148,11 @@ pub(super) fn is_full(error: &IdentityError) -> bool {
 
 /// Ticks the pacer once per second. This has its own timer, so that deleted data is erased from
 /// the WAL in time even when housekeeping is slow.
-pub(super) async fn run_cleanup(
-    flusher: Arc<Flusher>,
-    controller: Arc<ControllerHandle>,
-    mut stop: watch::Receiver<bool>,
-) {
+pub(super) async fn run_cleanup(flusher: Arc<Flusher>, mut stop: watch::Receiver<bool>) {
     while tokio::time::timeout(Duration::from_secs(1), stopped(&mut stop))
         .await
         .is_err()
     {
-        follow_version(&flusher, &controller);
         flusher.tidy_wal();
-    }
-}
-
-/// Turns on the parts of the format that the cluster version allows.
-pub(super) fn follow_version(flusher: &Flusher, controller: &ControllerHandle) {
-    if let Some(wal) = flusher.wal()
-        && controller.read(ClusterMetadata::cluster_version) >= ClusterVersion::MISSING_REPLICAS
-    {
-        wal.record_lengths();
     }
 }

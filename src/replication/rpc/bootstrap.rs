@@ -186,6 +186,7 @@ mod tests {
             address: at(id),
             seeds: vec![at(1), at(2), at(3)],
             newest: ClusterVersion::NEWEST,
+            oldest: ClusterVersion::OLDEST_SERVED,
         }
     }
 

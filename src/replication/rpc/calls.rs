@@ -94,7 +94,6 @@ pub fn hello_with<'a>(
 ///
 /// # Errors
 /// Fails like [`hello`].
-#[doc(hidden)]
 pub fn compare_directories<'a>(
     network: &'a Arc<dyn Network>,
     address: &'a str,
@@ -145,7 +144,6 @@ pub fn join<'a>(
 ///
 /// # Errors
 /// Fails like [`join`].
-#[doc(hidden)]
 pub fn join_as<'a>(
     network: &'a Arc<dyn Network>,
     (address, cluster): (&'a str, &'a str),

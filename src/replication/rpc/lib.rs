@@ -18,7 +18,6 @@ mod messages;
 pub mod port;
 pub mod queue_calls;
 pub mod transaction_calls;
-#[doc(hidden)]
 pub mod tunnel;
 
 pub use messages::{

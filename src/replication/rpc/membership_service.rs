@@ -72,6 +72,7 @@ pub(super) fn put_introduction(from: &Introduction) -> proto::Introduction {
         address: from.address.clone(),
         seeds: from.seeds.clone(),
         newest_level: from.newest.0,
+        oldest_level: from.oldest.0,
     }
 }
 
@@ -110,6 +111,7 @@ pub(super) fn introduction(wire: Option<proto::Introduction>) -> Result<Introduc
         seeds: wire.seeds,
         // The first release does not send its highest supported cluster version.
         newest: ClusterVersion(wire.newest_level).max(ClusterVersion::FIRST),
+        oldest: ClusterVersion(wire.oldest_level).max(ClusterVersion::FIRST),
     })
 }
 
@@ -242,7 +244,10 @@ impl Membership for MembershipService {
         &self,
         request: Request<proto::MakeReadyRequest>,
     ) -> Result<Response<proto::MakeReadyReply>, Status> {
-        self.check(&request)?;
+        // A broker that waits for a migration serves no cluster yet. The directory id identifies it.
+        if self.cluster.is_some() {
+            self.check(&request)?;
+        }
         let request = request.into_inner();
         let directory = <[u8; 16]>::try_from(&*request.directory)
             .map_err(|_| Status::invalid_argument("the directory id must be 16 bytes long"))?;

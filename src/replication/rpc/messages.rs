@@ -35,6 +35,8 @@ pub struct Introduction {
     pub seeds: Vec<String>,
     /// The highest cluster version that the broker supports.
     pub newest: ClusterVersion,
+    /// The lowest cluster version at which the broker serves clients.
+    pub oldest: ClusterVersion,
 }
 
 /// The response to a Hello request.
@@ -131,10 +133,8 @@ pub trait MembershipHandler: Send + Sync + 'static {
     /// not joined any cluster.
     fn called(&self, cluster: &str);
     /// Records that the broker that advertises `_address` has called from `_ip`.
-    #[doc(hidden)]
     fn record_caller(&self, _address: &str, _ip: std::net::IpAddr) {}
     /// Serves the Kafka requests of another broker until the connection closes.
-    #[doc(hidden)]
     fn serve_tunnel(&self, _: ottla_net::Connection) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
@@ -143,7 +143,6 @@ pub trait MembershipHandler: Send + Sync + 'static {
     /// Adds a broker to the cluster, or readmits a returning broker.
     fn join(&self, from: Introduction, endpoints: Endpoints) -> BoxFuture<'_, JoinOutcome>;
     /// Like [`Self::hello`], but also compares what both brokers know about their data directories.
-    #[doc(hidden)]
     fn compare_directories(
         &self,
         from: Introduction,
@@ -152,7 +151,6 @@ pub trait MembershipHandler: Send + Sync + 'static {
         (self.hello(from), None)
     }
     /// Like [`Self::join`], for a directory that has been registered before.
-    #[doc(hidden)]
     fn rejoin(&self, _: Introduction, _: Endpoints, _: Returning) -> BoxFuture<'_, JoinOutcome> {
         Box::pin(async { JoinOutcome::Unavailable("it takes no directory back".to_owned()) })
     }

@@ -1,19 +1,19 @@
 //! `ottla serve`: runs a broker until it receives a stop signal.
 
-use crate::amqp::Amqp;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
 use futures::future::OptionFuture;
+use ottla_amqp::Amqp;
 use ottla_base::clock::SystemClock;
 use ottla_base::flaws::Flaws;
 use ottla_broker::{Broker, Env, Tuning, watchdog};
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::output::print_text;
 use ottla_cli_common::{notice, value};
-use ottla_config::{Config, Flag, kafka_hint};
+use ottla_config::{Config, Flag, MigrationEffect, kafka_hint};
 use ottla_console as console;
 use ottla_gateway::Gateway;
 use ottla_http_server::port::OpenPort;
@@ -46,6 +46,10 @@ pub struct Args {
     /// The address for Kafka clients (kafka.listen). Port 0 picks a free port.
     #[arg(long, value_name = "ADDR")]
     listen: Option<String>,
+    /// The effects that a migration from a cluster version below 17 may have, which cannot be undone:
+    /// compaction, unclean-election, bucket.
+    #[arg(long, env = "OTTLA_MIGRATE_ACCEPT", value_name = "EFFECT,...", value_delimiter = ',', value_parser = migration_effect)]
+    migrate_accept: Vec<MigrationEffect>,
     /// Exit when the parent process with this id exits.
     #[arg(long, value_name = "PID", hide = true, value_parser = value::number(1, i32::MAX))]
     end_with: Option<i32>,
@@ -68,12 +72,23 @@ impl Args {
                 value: value.clone()?,
             })
         };
-        load(
-            self.config.as_deref(),
-            environment(),
-            flags.into_iter().filter_map(given).collect(),
-        )
+        let flags = flags.into_iter().filter_map(given).collect();
+        let mut config = load(self.config.as_deref(), environment(), flags)?;
+        config
+            .cluster
+            .migrate_accept
+            .clone_from(&self.migrate_accept);
+        Ok(config)
     }
+}
+
+fn migration_effect(text: &str) -> Result<MigrationEffect, String> {
+    let (all, name) = (
+        MigrationEffect::ALL,
+        ottla_config::lenient::unquoted(text.trim()),
+    );
+    let found = all.into_iter().find(|it| it.name() == name);
+    found.ok_or_else(|| format!("expected {}", all.map(MigrationEffect::name).join(", ")))
 }
 
 /// Kills this process when its parent exits for any reason.

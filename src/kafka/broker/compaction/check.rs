@@ -13,7 +13,6 @@ use ottla_metrics::CompactionStats;
 use ottla_raft::transport::cleaned::cleaned_end;
 use ottla_replica::Replica;
 use ottla_state::compaction::{CompactionState, dirty_ratio};
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 use ottla_state::partition::Command;
 use tokio::time::{Duration, Instant, timeout};
 
@@ -285,15 +284,6 @@ impl CompactionCheck {
         if !topic.compact {
             self.last.requests = requests;
             return Ok(Some("cleanup.policy=compact"));
-        }
-        if self
-            .cleaner
-            .partitions
-            .controller
-            .read(ClusterMetadata::cluster_version)
-            < ClusterVersion::COMPACTION
-        {
-            return Ok(Some("`ottla cluster upgrade`"));
         }
 
         // The newer records may come from a source that has lost the held ones.

@@ -107,7 +107,6 @@ impl BrokerComponents {
         partitions.flusher.pace_deletions(&partitions.journal);
         tasks.spawn(wal::run_cleanup(
             Arc::clone(&partitions.flusher),
-            Arc::clone(&partitions.controller),
             stopping.clone(),
         ));
         tasks.spawn(set_aside::run(

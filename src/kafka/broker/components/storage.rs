@@ -21,38 +21,50 @@ pub(super) async fn open_data_dir(
     config: &Config,
     env: &Env,
     founding: InitialIdentity,
-) -> Result<(DataDir, Arc<Journal>, Arc<PageCacheTopics>), BrokerError> {
+) -> Result<(DataDir, Arc<Journal>), BrokerError> {
     let (disk, name, boot_id) = (
         Arc::clone(&env.disk),
         config.cluster.name.clone(),
         env.boot_id.clone(),
     );
-    let (broker, flaws) = (config.broker.id, env.flaws);
-    let (home, journal, page_cache_topics) =
-        on_disk(&env.disk, Lane::Read, move || -> Result<_, BrokerError> {
-            let home = DataDir::open(Arc::clone(&disk), broker, &name, founding)?;
-            wal::check_files(&disk)?;
-            home.prepare_recovery(&boot_id)?;
-            let journal =
-                open_journal(&disk, &home).inspect_err(|_| home.record_if_sync_failed())?;
-            if !home.lost_page_cache(&boot_id) {
-                home.record(RunState::Running, &boot_id)?;
-            }
-            // Replay the WAL only after `life.toml` is written, so that a sync failure during
-            // replay can be recorded for the next start.
-            wal::replay(&disk, &journal, flaws).inspect_err(|error| {
-                if !wal::is_full(error) {
-                    drop(home.record_failure());
-                }
-            })?;
-            Ok((home, journal, Arc::new(PageCacheTopics::read(disk)?)))
-        })
-        .await??;
+    let broker = config.broker.id;
+    let open = move || -> Result<_, BrokerError> {
+        let home = DataDir::open(Arc::clone(&disk), broker, &name, founding)?;
+        wal::check_files(&disk)?;
+        home.prepare_recovery(&boot_id)?;
+        let journal = open_journal(&disk, &home).inspect_err(|_| home.record_if_sync_failed())?;
+        Ok((home, journal))
+    };
+    let (home, journal) = on_disk(&env.disk, Lane::Read, open).await??;
     if home.last_life.is_none() && config.cluster.seeds.is_empty() {
         let (data_dir, cluster) = (config.broker.data_dir.display(), &home.identity.cluster_id);
         tracing::info!(%data_dir, cluster, "bootstrapped a single-broker cluster because the data directory was empty");
     }
-    Ok((home, journal, page_cache_topics))
+    Ok((home, journal))
+}
+
+/// Records that the broker is running, and replays the write-ahead log.
+pub(super) async fn begin_run(
+    env: &Env,
+    home: &Arc<DataDir>,
+    journal: &Arc<Journal>,
+) -> Result<Arc<PageCacheTopics>, BrokerError> {
+    let (disk, boot_id, flaws) = (Arc::clone(&env.disk), env.boot_id.clone(), env.flaws);
+    let (home, journal) = (Arc::clone(home), Arc::clone(journal));
+    let begin = move || -> Result<_, BrokerError> {
+        if !home.lost_page_cache(&boot_id) {
+            home.record(RunState::Running, &boot_id)?;
+        }
+        // Replay the WAL only after `life.toml` is written, so that a sync failure during replay
+        // can be recorded for the next start.
+        wal::replay(&disk, &journal, flaws).inspect_err(|error| {
+            if !wal::is_full(error) {
+                drop(home.record_failure());
+            }
+        })?;
+        Ok(Arc::new(PageCacheTopics::read(disk)?))
+    };
+    on_disk(&env.disk, Lane::Read, begin).await?
 }
 
 /// Starts the flusher, with an empty write-ahead log whose first epoch is `epoch`.

@@ -27,12 +27,12 @@ const MUST_RESTART: &str = "this machine was reverted to a snapshot while it led
                             drop the metadata changes that it has proposed since: start the broker again";
 
 impl Directories {
-    /// Begins this process's run, if the cluster version has write counts.
+    /// Begins this process's run, unless the cluster must migrate first: older releases cannot read it.
     pub(crate) async fn begin_run(&self, controller: &ControllerHandle, clock: &dyn Clock) {
         if self.witness.is_running()
             || self.witness.is_reverted()
             || self.witness.has_met_fork()
-            || !controller.read(ClusterMetadata::keeps_missing_replicas)
+            || controller.read(ClusterMetadata::needs_migration)
         {
             return;
         }

@@ -23,7 +23,7 @@ use tokio::sync::Notify;
 use crate::identity::Identity;
 
 /// No controller replica has this incarnation, so the broker registers again.
-pub(super) const NO_INCARNATION: Incarnation = Incarnation(0);
+pub(crate) const NO_INCARNATION: Incarnation = Incarnation(0);
 
 /// What this broker knows about its own directory and those of its peers.
 pub(crate) struct Directories {
@@ -188,7 +188,7 @@ pub(crate) fn is_replaced(
         return false;
     };
     let incarnation = registered.controller.map(|it| it.incarnation);
-    metadata.keeps_missing_replicas()
+    !metadata.needs_migration()
         && !metadata.is_directory_lost(directory)
         && !metadata.is_lost(broker)
         && (registered.directory != directory

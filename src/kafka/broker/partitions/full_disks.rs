@@ -10,7 +10,6 @@ use ottla_base::ids::{BrokerId, LogId, PartitionId, Term};
 use ottla_raft::node::Refusals;
 use ottla_raft::transport::offsets;
 use ottla_replica::Replica;
-use ottla_state::metadata::ClusterMetadata;
 
 use super::state::Partitions;
 
@@ -78,12 +77,6 @@ impl Partitions {
     /// Deletes the records that the leaders have deleted from the local replicas that have refused
     /// entries, because they may never get as far as the entry that says so.
     pub(crate) async fn follow_deletions(&self, refusals: &Refusals) {
-        if !self
-            .controller
-            .read(ClusterMetadata::keeps_missing_replicas)
-        {
-            return;
-        }
         let mut by_leader: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
         for (id, _) in refusals
             .iter()

@@ -238,7 +238,7 @@ pub(crate) async fn controller(
         node.began_term(PartitionId::CONTROLLER, term);
     }
     let values = crate::topic_defaults::file_values(config);
-    let handle = ControllerHandle::with_shared_metadata(group, metadata, wake, broker, values);
+    let handle = ControllerHandle::new(group, metadata, wake, broker, values);
     if has_others {
         return Ok(handle);
     }
@@ -261,20 +261,16 @@ async fn bootstrap_cluster(
             .decide_bootstrap(&identity.cluster_id, broker, directory)
             .unwrap_or_default();
         // On the bootstrapping broker, the directory's format version equals the initial cluster
-        // version.
+        // version. If an older release has created the directory, a migration follows.
         let level = ClusterVersion(identity.format_version);
-        if !records.is_empty() && level > ClusterVersion::FIRST {
+        if !records.is_empty() && level >= ClusterVersion::OLDEST_SERVED {
             records.push(Record::LevelRaised { level });
-            records.extend(
-                (is_closed && level >= ClusterVersion::SECURITY)
-                    .then_some(Record::Access(AccessChange::Enforced(true))),
-            );
+            records.extend(is_closed.then_some(Record::Access(AccessChange::Enforced(true))));
             let ports = controller
                 .schemas()
                 .guarded(SchemaChange::DefaultPortsEnabled);
-            records.extend((level >= ClusterVersion::SCHEMAS).then_some(Record::Schema(ports)));
-            let keep = HistoryChange::KeepDeleted(DEFAULT_KEEP_DELETED_MS);
-            records.extend((level >= ClusterVersion::RESTORE_POINTS).then_some(keep.into()));
+            records.push(Record::Schema(ports));
+            records.push(HistoryChange::KeepDeleted(DEFAULT_KEEP_DELETED_MS).into());
         }
         Ok::<_, Infallible>((records, ()))
     };
@@ -621,9 +617,12 @@ impl Partitions {
         false
     }
 
-    /// Starts the group coordinator or transaction coordinator for a partition of an internal
-    /// topic.
-    pub(crate) fn start_coordinator(&self, replica: &Arc<Replica>) {
+    /// Opens the request queue of the group coordinator or transaction coordinator for a partition
+    /// of an internal topic. Returns the coordinator's task, which the caller must spawn.
+    pub(crate) fn open_coordinator(
+        &self,
+        replica: &Arc<Replica>,
+    ) -> Option<ottla_net::BoxFuture<'static, ()>> {
         match self
             .controller
             .topic_name(replica.id().topic)
@@ -633,14 +632,11 @@ impl Partitions {
             Some(CoordinatorKind::Group) => {
                 let (clock, disk) = (Arc::clone(&self.clock), Arc::clone(&self.disk));
                 let setup = self.group_setup.clone();
-                self.tasks
-                    .spawn(self.coordinators.start_groups(replica, clock, disk, setup));
+                Some(self.coordinators.start_groups(replica, clock, disk, setup))
             }
-            Some(CoordinatorKind::Transaction) => {
-                self.tasks.spawn(self.transactions.start(replica))
-            }
+            Some(CoordinatorKind::Transaction) => Some(self.transactions.start(replica)),
             // The topic was deleted.
-            None => {}
+            None => None,
         }
     }
 
@@ -742,11 +738,7 @@ impl Partitions {
 
         // An older copy of a single replica has lost its later terms too.
         let is_empty = opened.log.state().last.is_none();
-        let may_be_older = wanted.founders == [wanted.me]
-            && !self.page_cache_topics.has(id.topic)
-            && self
-                .controller
-                .read(ClusterMetadata::keeps_missing_replicas);
+        let may_be_older = wanted.founders == [wanted.me] && !self.page_cache_topics.has(id.topic);
         if (is_empty || may_be_older) && wanted.founders.contains(&wanted.me) {
             let inherited = self.deleted_terms.lock().highest(&wanted.name);
             let inherited = inherited.filter(|_| is_empty);

@@ -75,6 +75,14 @@ impl Partitions {
         // The restore repeats this call when it has finished.
         let term = term.filter(|_| !replica.is_restoring());
         replica.observe_demotion();
+        // FindCoordinator names this broker as soon as the replica serves, so the coordinator's
+        // queue opens first. Its task starts afterwards, because it rejects requests while the
+        // replica has no term. A repeated call keeps the coordinator and its pending requests.
+        let coordinator = if replica.coordinates() && term.is_some() && replica.term() != term {
+            self.open_coordinator(&replica)
+        } else {
+            None
+        };
         replica.serves(term);
         if replica.is_mirror() {
             self.replicas.notify_mirror(id);
@@ -82,11 +90,10 @@ impl Partitions {
         if replica.config().has_table {
             self.replicas.changed_tables().notify(id);
         }
-        if replica.coordinates() {
-            match term {
-                Some(_) => self.start_coordinator(&replica),
-                None => self.stop_coordinator(id),
-            }
+        if let Some(task) = coordinator {
+            self.tasks.spawn(task);
+        } else if replica.coordinates() && term.is_none() {
+            self.stop_coordinator(id);
         }
         true
     }

@@ -8,10 +8,10 @@ use futures::future::join_all;
 use ottla_base::ids::{BrokerId, PartitionId, RaftIndex};
 use ottla_controller::shared_metadata::run_blocking;
 use ottla_rpc::calls;
+use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::balance::{
     Availability, BalancerInputs, DiskReport, Goal, LOW_USAGE_PERCENT, Move,
 };
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 use tokio::time::Instant;
 
 use crate::disk_report;
@@ -113,9 +113,8 @@ impl Reassignment {
 
     /// Returns the inputs that the heartbeats provide.
     fn observe(&self, availability: &AvailabilityTracker) -> BalancerInputs {
-        let (draining, version): (BTreeSet<BrokerId>, _) = self
-            .controller
-            .read(|it| (it.draining_brokers().collect(), it.cluster_version()));
+        let draining: BTreeSet<BrokerId> =
+            self.controller.read(|it| it.draining_brokers().collect());
         let mut inputs = BalancerInputs {
             is_disabled: !self.balances,
             degraded: availability.degraded(),
@@ -138,11 +137,10 @@ impl Reassignment {
             }
         }
         // Usage changes on disks with enough free space must not trigger the balancer.
-        if version < ClusterVersion::BROKER_HEALTH
-            || inputs
-                .used_percent
-                .values()
-                .all(|used| *used <= LOW_USAGE_PERCENT)
+        if inputs
+            .used_percent
+            .values()
+            .all(|used| *used <= LOW_USAGE_PERCENT)
         {
             inputs.used_percent.clear();
         }
@@ -187,11 +185,7 @@ impl Reassignment {
                 long.filter(|it| !it.adding.is_empty())
                     .flat_map(|it| it.replicas),
             );
-            let is_on = cluster.cluster_version() >= ClusterVersion::BROKER_HEALTH;
-            let running = cluster
-                .pending_reassignments()
-                .take_while(|_| is_on)
-                .take(WATCHED_COPIES_MAX);
+            let running = cluster.pending_reassignments().take(WATCHED_COPIES_MAX);
             state.running = running.map(|(id, _)| id).collect();
         });
         let mut requests = Vec::new();
