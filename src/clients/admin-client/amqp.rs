@@ -52,7 +52,7 @@ pub async fn clients(client: &mut Client, skipped: &[i32]) -> Result<AmqpClients
                 all.links
                     .extend(response.links.into_iter().map(|it| (broker, it)));
             }
-            // An older broker has no AMQP port.
+            // Apache Kafka has no AMQP port.
             Err(ClientError::Version { .. }) => {}
             Err(_) => all.missing_brokers.push(broker),
         }

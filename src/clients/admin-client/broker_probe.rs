@@ -65,7 +65,7 @@ pub async fn avoid_degraded(client: &mut Client) -> Result<BTreeSet<i32>, Client
     Ok(degraded)
 }
 
-/// Makes a broker probe its links, and returns its report. An older broker reports no problem.
+/// Makes a broker probe its links, and returns its report. Apache Kafka reports no problem.
 pub async fn report_of(
     client: &mut Client,
     broker: i32,
@@ -75,7 +75,7 @@ pub async fn report_of(
         .await?
         .version(ApiKey::OttlaDescribeHealth)
     {
-        Ok(1..) => client.call_broker(broker, &PROBING).await,
+        Ok(_) => client.call_broker(broker, &PROBING).await,
         _ => Ok(OttlaDescribeHealthResponse::default()),
     }
 }

@@ -180,7 +180,7 @@ async fn summarize_partitions(client: &mut Client) -> Result<PartitionSummary, C
         .call_any(&OttlaDescribeHealthRequest::default())
         .await
     {
-        // Apache Kafka and older brokers have no summary.
+        // Apache Kafka has no summary.
         Err(ClientError::Version { .. }) => return Ok(partitions(client).await?.into()),
         response => response?,
     };
@@ -233,7 +233,7 @@ pub async fn topic_names(client: &mut Client) -> Result<Vec<Text>, ClientError> 
 /// Returns all partitions.
 pub async fn partitions(client: &mut Client) -> Result<Vec<Partition>, ClientError> {
     match describe_partitions(client).await {
-        // Older brokers do not support DescribeTopicPartitions, so fall back to Metadata.
+        // Older releases of Apache Kafka lack DescribeTopicPartitions, so fall back to Metadata.
         Err(ClientError::Version { .. }) => Ok(client
             .metadata(None, false)
             .await?

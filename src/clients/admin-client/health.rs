@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_base::list::abbreviated;
 use ottla_base::printable::shown;
-use ottla_cli_common::json::with_deprecated_keys;
 use ottla_protocol::messages::{DescribeClusterResponse, OttlaDescribeHealthResponse};
 use ottla_protocol::value::Text;
 use ottla_state::metadata::names::is_internal;
@@ -514,8 +513,7 @@ impl Health {
                 .collect::<Vec<_>>()
         };
         let full = self.brokers_where(|it| it.is_disk_full);
-        let mut report = with_deprecated_keys(
-            json!({"cluster_id": self.cluster_id, "healthy": self.is_healthy(), "problems": self.problems(),
+        let mut report = json!({"cluster_id": self.cluster_id, "healthy": self.is_healthy(), "problems": self.problems(),
                "brokers_with_full_disk": full,
                "cluster_version": self.levels.map(|levels| levels.now), "controller": self.controller, "brokers": self.brokers.iter().map(broker).collect::<Vec<_>>(),
                "topics": self.topics, "partitions": self.partitions,
@@ -525,13 +523,7 @@ impl Health {
                "two_replica_topics": self.two_replicas.len(),
                "two_replicas": self.two_replicas.iter().take(limit).collect::<Vec<_>>(),
                "reassigning_partitions": self.moving.len(),
-               "reassignments": self.moving.iter().take(limit).map(Reassignment::json).collect::<Vec<_>>()}),
-            &[
-                ("cluster_version", "level"),
-                ("reassignments", "moving"),
-                ("reassigning_partitions", "moving_partitions"),
-            ],
-        );
+               "reassignments": self.moving.iter().take(limit).map(Reassignment::json).collect::<Vec<_>>()});
         report["brokers_with_stalled_disk"] = self.brokers_where(|it| it.is_disk_stalled).into();
         report["brokers_with_poor_links"] = self.brokers_where(|it| it.has_poor_links).into();
         report["unreachable_brokers"] = self.brokers_where(Broker::is_unreachable).into();

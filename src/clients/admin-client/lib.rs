@@ -44,7 +44,6 @@ pub mod stop_check;
 pub mod storage_operation;
 pub mod storage_status;
 pub mod tables;
-#[doc(hidden)]
 pub mod tenants;
 pub mod topic_backup;
 pub mod topics;

@@ -74,7 +74,6 @@ impl RecordFilter {
     }
 
     /// Like [`Self::matches`]. With the schemas of the key and the value, dates and times can be compared.
-    #[doc(hidden)]
     #[must_use]
     pub fn matches_with_schemas(
         &self,
@@ -122,7 +121,6 @@ impl RecordFilter {
     }
 
     /// Returns a warning for each condition whose field never had the type of its operand.
-    #[doc(hidden)]
     #[must_use]
     pub fn type_mismatches(&self) -> Vec<String> {
         self.fields

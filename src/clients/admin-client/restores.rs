@@ -12,7 +12,7 @@ use ottla_protocol::value::Text;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::storage_status::{checked, explain_version, request};
+use crate::storage_status::{checked, request};
 
 /// The minimum time to wait for a restore to start. The broker first downloads the cluster's
 /// backup, and a take-over waits until the previous owner has stopped writing.
@@ -102,10 +102,7 @@ impl Restore {
         let timeout = client.timeout().max(START_TIMEOUT);
         let connection = client.any().await?;
         let response = loop {
-            let response = connection
-                .call(&request, timeout)
-                .await
-                .map_err(explain_version)?;
+            let response = connection.call(&request, timeout).await?;
             if response.error_code != ErrorCode::OPERATION_NOT_ATTEMPTED {
                 break checked(&self.what(), response)?;
             }

@@ -161,7 +161,6 @@ impl Drop for SchemaCache {
 
 impl SchemaCache {
     /// Returns the schema with which [`Self::decode`] has just decoded a part of a record.
-    #[doc(hidden)]
     #[must_use]
     pub fn schema_of(&self, topic: &str, record: &Record, part: Part) -> Option<Arc<Schema>> {
         let (schema, subject) = (

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 pub use self::report::OperationReport;
 use self::results::{PartitionSet, ScopeResults};
 use crate::backups::{describe_topics, uncovered_topics};
-use crate::storage_status::{ProblemWatcher, checked, explain_version, request};
+use crate::storage_status::{ProblemWatcher, checked, request};
 
 /// Every scope. The metadata comes last, because it records which partitions have a backup.
 pub const ALL_SCOPES: &[i8] = &[
@@ -216,7 +216,7 @@ async fn poll_brokers(
 
     let (timeout, mut is_active) = (client.timeout(), false);
     for (id, response) in client.call_each(requests, timeout).await {
-        if let Some(response) = if_reachable(response.map_err(explain_version))? {
+        if let Some(response) = if_reachable(response)? {
             is_active |= results.add(id, checked(what, response)?);
         }
     }

@@ -11,7 +11,6 @@ use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::admin::{OverdueUpload, storage_action};
 use ottla_protocol::messages::{OttlaStorageRequest, OttlaStorageResponse};
-use ottla_protocol::primitive::EncodeError;
 use serde_json::{Value, json};
 
 /// How long `ottla cluster status` waits for a broker's storage status.
@@ -76,17 +75,6 @@ pub(crate) fn outdated_broker(broker: &str) -> ClientError {
         what: format!("broker {broker}"),
         code: ErrorCode::UNSUPPORTED_VERSION,
         message: Some("its release is too old for this command or flag; upgrade it".to_owned()),
-    }
-}
-
-/// Rewords the error for a request field that an older broker does not have.
-pub(crate) fn explain_version(error: ClientError) -> ClientError {
-    match error {
-        ClientError::Encode {
-            broker,
-            source: EncodeError::Field { .. },
-        } => outdated_broker(&broker),
-        error => error,
     }
 }
 

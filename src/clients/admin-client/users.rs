@@ -127,7 +127,6 @@ pub async fn describe(
 }
 
 /// Returns a password as the brokers store it for one mechanism.
-#[doc(hidden)]
 #[must_use]
 pub fn upsertion(name: &str, password: &str, hash: ScramHash) -> ScramCredentialUpsertion {
     let (salt, rounds) = (scram::nonce().into_bytes(), *Credential::ITERATIONS.start());

@@ -156,16 +156,10 @@ pub enum Flaw {
     UploadCommittedEarly,
     /// The local start offset may pass the end of the archive.
     LocalStartPastArchive,
-    /// An upload continues to the log end offset, past the committed entries.
-    UploadUncommitted,
     /// An object's name depends only on its first offset.
     ObjectNameReused,
     /// An upload is applied even if it does not continue the archive.
     UploadUnchecked,
-    /// The cleanup also deletes unlisted objects of later terms.
-    CleanupOfAllTerms,
-    /// Objects are deleted while the newest head still lists them.
-    DeleteBeforeHead,
     /// An upload continues past the last stable offset.
     UploadUnstable,
     /// A footer omits the transactions that end after its object.

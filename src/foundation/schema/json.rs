@@ -4,7 +4,6 @@
 
 mod mistakes;
 pub(crate) mod parser;
-#[doc(hidden)]
 pub mod tokens;
 
 use std::fmt::{self, Write as _};

@@ -42,7 +42,6 @@ pub(crate) struct JsonSchema {
     json: Json,
     graph: Graph,
     footprint: Footprint,
-    new_feature: Option<&'static str>,
     table: OnceLock<Table>,
 }
 
@@ -65,28 +64,21 @@ impl JsonSchema {
 
         let read = |overrides| {
             let documents = Documents::index(&json, &parsed, overrides)?;
-            let (nodes, new_feature) = keywords::read(documents, strictness)?;
-            Ok((analysis::analyze(nodes)?, new_feature))
+            analysis::analyze(keywords::read(documents, strictness)?)
         };
-        let (graph, new_feature) =
-            read(Overrides::Outermost).or_else(|error| match strictness {
-                Strictness::Strict => Err(error),
-                // A stored schema stays usable even if its dynamic scopes exceed a limit.
-                Strictness::Lenient => read(Overrides::TopLevel),
-            })?;
+        let graph = read(Overrides::Outermost).or_else(|error| match strictness {
+            Strictness::Strict => Err(error),
+            // A stored schema stays usable even if its dynamic scopes exceed a limit.
+            Strictness::Lenient => read(Overrides::TopLevel),
+        })?;
         let mut footprint = Footprint::of(&graph);
         footprint.bytes += size_of::<Self>() + json.memory_bytes();
         Ok(Self {
             json,
             graph,
             footprint,
-            new_feature,
             table: OnceLock::new(),
         })
-    }
-
-    pub(crate) const fn new_feature(&self) -> Option<&'static str> {
-        self.new_feature
     }
 
     pub(crate) const fn memory_bytes(&self) -> usize {

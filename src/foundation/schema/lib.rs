@@ -3,7 +3,6 @@
 
 mod avro;
 mod common;
-#[doc(hidden)]
 pub mod filter;
 pub mod framing;
 pub mod json;
@@ -185,16 +184,6 @@ impl Schema {
         matches!((&self.0, &other.0), (Format::Avro(a), Format::Avro(b)) if a.is_same(b))
     }
 
-    /// Returns a feature of the schema that brokers of an earlier cluster version cannot parse.
-    #[must_use]
-    pub fn new_feature(&self) -> Option<&'static str> {
-        match &self.0 {
-            Format::Avro(_) => None,
-            Format::Protobuf(it) => it.new_feature(),
-            Format::Json(it) => it.new_feature(),
-        }
-    }
-
     /// Returns an upper estimate of the schema's memory, including what it compiles on first use.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
@@ -262,7 +251,6 @@ impl Schema {
     ///
     /// # Errors
     /// Fails if any part of the payload is invalid.
-    #[doc(hidden)]
     pub fn decode_fields(
         &self,
         message: &[i32],

@@ -64,7 +64,6 @@ pub(crate) struct ProtobufSchema {
     descriptor: Vec<u8>,
     types: Types,
     footprint: Footprint,
-    needs_localized_text: bool,
 }
 
 impl ProtobufSchema {
@@ -80,7 +79,7 @@ impl ProtobufSchema {
         }
 
         // The registry stores the text, so a descriptor means what its text means.
-        let (linked, _) = dependencies.link(&file, "", strictness)?;
+        let linked = dependencies.link(&file, "", strictness)?;
         resolve::decode_file_options(&mut file, &linked.types, false)?;
         let text = print_within_limits(&file)?;
         drop((file, linked));
@@ -95,7 +94,7 @@ impl ProtobufSchema {
         dependencies: &Dependencies<'_>,
         strictness: Strictness,
     ) -> Result<Self, InvalidSchema> {
-        let (linked, needs_localized_text) = dependencies.link(&file, text, strictness)?;
+        let linked = dependencies.link(&file, text, strictness)?;
         if strictness == Strictness::Strict {
             rules::check_rules(&file)?;
         }
@@ -127,7 +126,6 @@ impl ProtobufSchema {
             with_all_maps,
             descriptor,
             footprint: Footprint::of(&linked.types),
-            needs_localized_text,
             types: linked.types,
         })
     }
@@ -193,10 +191,6 @@ impl ProtobufSchema {
         let payload = encode::encode_message(&self.types, message, value, options, warnings)?;
         out.extend(payload);
         Ok(())
-    }
-
-    pub(crate) fn new_feature(&self) -> Option<&'static str> {
-        self.needs_localized_text.then_some(builtin::LOCALIZED_TEXT)
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

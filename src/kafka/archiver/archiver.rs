@@ -146,16 +146,6 @@ impl Archiver {
         {
             problems.push((ownership::TASK, why));
         }
-        if environment
-            .settings
-            .keep_deleted
-            .is_some_and(|it| !it.is_zero())
-        {
-            let supported = environment
-                .controller
-                .read(|it| it.check_restore_points("storage.keep_deleted"));
-            problems.extend(supported.err().map(|why| ("cleanup", why)));
-        }
         problems
     }
 
@@ -231,13 +221,6 @@ impl Archiver {
     /// Returns the reason if the request is refused.
     pub fn poll(&self, request: &Request, scope: Scope, received: usize) -> Result<Polled, String> {
         let (environment, controller) = (&self.environment, &self.environment.controller);
-        controller.read(|it| match request.operation {
-            Operation::Erase { .. } => it.check_restore_points("Erasing"),
-            Operation::Verify {
-                accepts_loss: true, ..
-            } => it.check_restore_points("--accept-loss"),
-            _ => it.check_storage_enabled(),
-        })?;
         let only_reads = matches!(
             request.operation,
             Operation::Verify {
@@ -307,10 +290,7 @@ impl Archiver {
     /// can create a tiered topic at once. Does not wait for the store.
     pub async fn await_registration(&self) {
         let controller = &self.environment.controller;
-        let is_known = || {
-            controller
-                .read(|it| it.storage().is_configured() || it.check_storage_enabled().is_err())
-        };
+        let is_known = || controller.read(|it| it.storage().is_configured());
         if self.environment.reader.has_bucket() {
             controller.wait_served(REGISTRATION_TIMEOUT, is_known).await;
         }

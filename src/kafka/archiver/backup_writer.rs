@@ -151,12 +151,11 @@ impl BackupWriter {
         };
 
         *last_attempt = Some((revision, time));
-        let timed = environment.has_restore_points().then_some(time.0);
         environment
             .record([HistoryChange::BackupBegun(revision)])
             .await?;
         Series::backups()
-            .write(bucket, revision, object, timed)
+            .write(bucket, revision, object, time.0)
             .await?;
         let backup = WrittenBackup {
             revision,
@@ -184,9 +183,7 @@ impl BackupWriter {
         );
         let mut own = Series::backups().list(bucket, None).await?;
         environment.controller.read(|metadata| {
-            let is_own = |it| {
-                !metadata.has_restore_points() || metadata.storage().history().backups.contains(it)
-            };
+            let is_own = |it| metadata.storage().history().backups.contains(it);
             own.retain(|it| Some(it.revision) <= newest && is_own(it.revision));
         });
         let Some(newest) = own
@@ -236,13 +233,13 @@ impl BackupWriter {
         if let Some(newest) = stored.iter().find(|it| Some(it.revision) == newest) {
             copies = newest.intact_copies(bucket).await?;
         }
-        if copies <= usize::from(environment.has_restore_points()) {
+        if copies <= 1 {
             *self.written.lock() = None;
             self.write(environment, term).await?;
         }
         environment.controller.read(|metadata| {
             let own = &metadata.storage().history().backups;
-            stored.retain(|it| metadata.has_restore_points() && !own.contains(it.revision));
+            stored.retain(|it| !own.contains(it.revision));
         });
         let (backups, directories) = (names_of(stored), unknown_directories(environment).await?);
         let partitions = environment.controller.read(unknown_partitions).len();

@@ -1,8 +1,8 @@
-//! Deletes the garbage of an archive without a ledger, which is below cluster version 11.
+//! Deletes the garbage that an archive had before it got a ledger, or that remains of one that was
+//! turned off below cluster version 11.
 
 use std::collections::BTreeSet;
 
-use ottla_base::flaws::Flaw;
 use ottla_base::ids::Offset;
 use ottla_bucket::LIST_PAGE;
 use ottla_bucket::names::{Author, HEAD, ObjectName, before_end, partition_directory, row_name};
@@ -28,10 +28,7 @@ impl Leader<'_> {
     /// first in the listing.
     pub(crate) async fn expire(&self) -> Result<(), ArchiveError> {
         let (author, (state, log_start)) = (self.author().await?, self.state());
-        let expired_to = match self.environment.flaws.has(Flaw::DeleteBeforeHead) {
-            true => log_start.0,
-            false => unrecorded_end(&state),
-        };
+        let expired_to = unrecorded_end(&state);
         check_expired(expired_to, log_start)?;
         let directory = partition_directory(self.replica.id());
         let mut after: Option<String> = None;
@@ -86,9 +83,8 @@ impl Leader<'_> {
             Some(ObjectName::Row(by, _)) => {
                 // A tiered object of another term may be the last copy of another history's records.
                 // So may any object from before a take-over.
-                let is_settled = by == author
-                    || (by < author && state.kind() != ArchiveKind::Tiered)
-                    || self.environment.flaws.has(Flaw::CleanupOfAllTerms);
+                let is_settled =
+                    by == author || (by < author && state.kind() != ArchiveKind::Tiered);
                 is_settled && by.generation == author.generation && !listed.contains(*name)
             }
             Some(ObjectName::Head(by, revision)) => {

@@ -150,20 +150,16 @@ impl Environment {
             })
     }
 
-    /// Commits changes to the controller's history. Does nothing below cluster version 11.
+    /// Commits changes to the controller's history.
     pub(crate) async fn record(
         &self,
         changes: impl Into<Vec<HistoryChange>>,
     ) -> Result<(), ArchiveError> {
         let records: Vec<Record> = changes.into().into_iter().map(Record::from).collect();
-        if records.is_empty() || !self.has_restore_points() {
+        if records.is_empty() {
             return Ok(());
         }
         self.change(|_| Ok((records.clone(), ()))).await
-    }
-
-    pub(crate) fn has_restore_points(&self) -> bool {
-        self.controller.read(ClusterMetadata::has_restore_points)
     }
 
     /// Returns whether the cluster is known not to own its prefix.
@@ -193,7 +189,7 @@ impl Environment {
     ) -> Duration {
         let has_erasure_bound =
             config.is_some_and(|it| it.compact && it.compaction.max_lag_ms < i64::MAX);
-        if has_erasure_bound || !metadata.has_restore_points() {
+        if has_erasure_bound {
             return Duration::ZERO;
         }
         let stored = metadata.storage().history().keep_deleted();

@@ -48,7 +48,6 @@ pub(crate) async fn gather(
         local_bytes: replica.log().size_bytes(),
         cleaned: replica.log().cleaned(),
         erasure_delay: lag.min(ERASURE_DELAY_MAX),
-        has_ledgers: environment.has_restore_points(),
         keep_deleted: environment
             .controller
             .read(|it| environment.keep_deleted(it, Some(config))),

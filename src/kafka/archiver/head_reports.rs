@@ -19,14 +19,13 @@ impl Leader<'_> {
         let (id, shared) = (self.replica.id(), &self.environment.shared);
         let head = state.published.map(|it| it.head());
         let backed_up = head.filter(|_| is_backed_up);
-        let known = self.environment.controller.read(|metadata| {
+        let (is_archived, recorded) = self.environment.controller.read(|metadata| {
             let history = metadata.storage().history();
-            let recorded = || history.heads(id.topic)?.get(&id.partition.0).copied();
-            (metadata.has_restore_points()).then(|| (history.is_archived(id), recorded()))
+            let recorded = history
+                .heads(id.topic)
+                .and_then(|it| it.get(&id.partition.0).copied());
+            (history.is_archived(id), recorded)
         });
-        let Some((is_archived, recorded)) = known else {
-            return;
-        };
         _ = match head.filter(|_| head > recorded && !is_backed_up) {
             Some(head) => shared.unrecorded_heads.lock().insert(id, head),
             None => shared.unrecorded_heads.lock().remove(&id),

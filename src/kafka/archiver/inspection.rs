@@ -305,16 +305,13 @@ pub(crate) fn summarize(mut losses: Vec<String>) -> String {
 }
 
 /// Fails with the first `losses`, and the way to go on, unless there are none.
-pub(crate) fn refuse_losses(losses: Vec<String>, metadata: &ClusterMetadata) -> Result<(), String> {
+pub(crate) fn refuse_losses(losses: Vec<String>) -> Result<(), String> {
     if losses.is_empty() {
         return Ok(());
     }
-    let way = metadata.check_restore_points("Restoring the rest").err();
     Err(format!(
         "the backup is incomplete, so nothing was changed: {}. Put the objects back if you can, or \
-         check their storage class and encryption key. {}",
-        summarize(losses),
-        way.as_deref()
-            .unwrap_or("To restore the rest, add --accept-loss")
+         check their storage class and encryption key. To restore the rest, add --accept-loss",
+        summarize(losses)
     ))
 }

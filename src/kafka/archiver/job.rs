@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use ottla_base::ids::{Offset, PartitionId, Term};
 use ottla_bucket::StoreError;
-use ottla_bucket::series::Series;
 use ottla_log::object::MarkerScan;
 use ottla_state::archive::{ArchiveCommand, ArchiveKind, ArchiveState, LedgerCommand};
 use tokio::time::Instant;
@@ -428,13 +427,13 @@ impl Job {
     }
 
     /// Writes a head unless the last one is current and intact, and then advances the local start
-    /// offset. Returns the name of a head that has become obsolete, unless the ledger has it.
+    /// offset.
     async fn publish(
         &mut self,
         leader: &Leader<'_>,
         state: &ArchiveState,
         local_start: Option<Offset>,
-    ) -> Result<Option<String>, ArchiveError> {
+    ) -> Result<(), ArchiveError> {
         let is_current =
             local_start.is_some() && !state.is_unpublished() && !self.condition.needs_head;
         let head = match state.published {
@@ -448,9 +447,7 @@ impl Job {
                 self.condition.note(leader, &comparison);
             }
         }
-        let previous = state.published.map(|it| it.head());
-        let obsolete = previous.filter(|it| *it < head.head() && !leader.has_ledger());
-        Ok(obsolete.map(|it| Series::heads(leader.replica.id()).path(it)))
+        Ok(())
     }
 
     async fn run(
@@ -488,14 +485,7 @@ impl Job {
             Task::ConfirmFlush(index) => {
                 return leader.commit(ArchiveCommand::Flushed(index)).await;
             }
-            Task::Publish(local_start) => {
-                let Some(obsolete) = self.publish(leader, state, local_start).await? else {
-                    return Ok(());
-                };
-                let (bucket, author) = (leader.environment.bucket()?, leader.author().await?);
-                let deleted = bucket.delete(author.generation, &[obsolete]).await;
-                deleted.map_err(ArchiveError::from)
-            }
+            Task::Publish(local_start) => return self.publish(leader, state, local_start).await,
             Task::Expire => leader.expire().await,
             Task::SearchOrphans => leader.search_orphans().await,
         };

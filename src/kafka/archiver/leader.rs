@@ -62,17 +62,6 @@ impl Leader<'_> {
         Ok(Verifier { bucket, id })
     }
 
-    /// Returns whether writes must be recorded. An earlier leader may know a higher cluster version.
-    pub(crate) fn has_ledger(&self) -> bool {
-        let is_open = self
-            .replica
-            .machine()
-            .lock()
-            .archive()
-            .is_some_and(|it| it.ledger.is_some());
-        is_open || self.environment.has_restore_points()
-    }
-
     pub(crate) async fn record(&self, change: LedgerChange) -> Result<(), ArchiveError> {
         let change = Some(change);
         self.commit(ArchiveCommand::Ledger(LedgerCommand { change }))

@@ -25,8 +25,6 @@ pub(crate) const TASK: &str = "ownership";
 /// The part of the controller's state that decides what this task does.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Standing {
-    /// The cluster version is too low.
-    Unsupported,
     /// The controller does not know yet that there is a store.
     Unrecorded,
     /// The cluster has never used a prefix.
@@ -36,7 +34,7 @@ enum Standing {
     /// The cluster was restored without a take-over.
     ReadOnly,
     /// The cluster has this token.
-    Claimed(u64, Option<DirectoryStatus>),
+    Claimed(u64, DirectoryStatus),
     /// The cluster has claimed the prefix with this token before it had leases.
     Upgrading(u64),
 }
@@ -45,15 +43,11 @@ fn standing(environment: &Environment, controller: &ClusterMetadata) -> Standing
     let storage = controller.storage();
     match storage.claim() {
         Some(token) => match &storage.history().ownership {
-            None if controller.has_restore_points() => Standing::Upgrading(token),
-            ownership => Standing::Claimed(
-                token,
-                ownership
-                    .as_ref()
-                    .map(|it| it.status_of(&environment.directory)),
-            ),
+            None => Standing::Upgrading(token),
+            Some(ownership) => {
+                Standing::Claimed(token, ownership.status_of(&environment.directory))
+            }
         },
-        None if controller.check_storage_enabled().is_err() => Standing::Unsupported,
         None if storage.is_restoring_metadata() => Standing::Restoring,
         None if storage.restored_from().is_some() => Standing::ReadOnly,
         None if storage.is_configured() => Standing::Unclaimed,
@@ -218,12 +212,6 @@ async fn claim(environment: &Environment, bucket: &Bucket) -> Result<(), Archive
 async fn advance(environment: &Environment, standing: Standing) -> Result<(), ArchiveError> {
     let bucket = environment.bucket()?;
     match standing {
-        Standing::Unsupported => {
-            let enabled = environment
-                .controller
-                .read(ClusterMetadata::check_storage_enabled);
-            enabled.map_err(ArchiveError::Other)
-        }
         Standing::Unrecorded => commit(environment, standing, &[StorageChange::Configured]).await,
         Standing::Unclaimed => claim(environment, bucket).await,
         Standing::Restoring => Ok(()),
@@ -257,14 +245,14 @@ async fn await_fencing(environment: &Environment) {
 
 /// Does what `standing` requires, with retries, and never returns.
 async fn maintain(environment: &Environment, standing: Standing) {
-    let may_succeed_later = !matches!(standing, Standing::Unsupported | Standing::ReadOnly);
+    let may_succeed_later = standing != Standing::ReadOnly;
     let mut failures = 0_u32;
     loop {
         let outcome = advance(environment, standing).await;
         let is_settled = outcome.is_ok() || !may_succeed_later;
         // A broker that has just started may not have a controller leader or its confirmation yet.
         let is_starting = matches!(outcome, Err(ArchiveError::Controller(_)))
-            || matches!(standing, Standing::Claimed(_, Some(DirectoryStatus::New)));
+            || matches!(standing, Standing::Claimed(_, DirectoryStatus::New));
         if !is_starting || failures > 2 {
             environment.report(TASK, outcome.map_err(|error| error.to_string()));
         }

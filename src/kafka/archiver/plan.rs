@@ -42,8 +42,6 @@ pub(crate) struct Facts {
     pub(crate) erasure_delay: Duration,
     /// Whether deletions have failed recently. They must not hold up the uploads.
     pub(crate) skips_deletions: bool,
-    /// Whether the cluster version has ledgers.
-    pub(crate) has_ledgers: bool,
     pub(crate) keep_deleted: Duration,
     /// The records below this offset are uploaded without delay.
     pub(crate) drain_to: Offset,
@@ -127,7 +125,7 @@ pub(crate) fn plan(state: &ArchiveState, facts: &Facts, settings: &Settings) -> 
 /// The tasks that bring the manifest into the shape that all others assume.
 fn repair(state: &ArchiveState, facts: &Facts, settings: &Settings) -> Option<Task> {
     let has_gap = state.manifest.next_offset(facts.log_start) < facts.first_local;
-    if facts.has_ledgers && state.ledger.is_none() && state.kind() != ArchiveKind::None {
+    if state.ledger.is_none() && state.kind() != ArchiveKind::None {
         Some(Task::OpenLedger)
     } else if state.kind() != facts.wanted {
         Some(Task::Begin(facts.wanted))

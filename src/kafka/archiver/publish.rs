@@ -48,14 +48,11 @@ impl Leader<'_> {
             at: self.now(),
         };
 
-        let time = self.has_ledger().then_some(publication.at);
-        if time.is_some() {
-            self.record(LedgerChange::BeginHead(publication.head()))
-                .await?;
-        }
+        self.record(LedgerChange::BeginHead(publication.head()))
+            .await?;
         let (bucket, heads) = (self.environment.bucket()?, Series::heads(self.replica.id()));
         heads
-            .write(bucket, publication.head(), object, time)
+            .write(bucket, publication.head(), object, publication.at)
             .await?;
         self.commit(ArchiveCommand::Published(publication)).await?;
         Ok(publication)

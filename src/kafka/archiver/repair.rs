@@ -79,7 +79,7 @@ impl Leader<'_> {
         let _permit = self.environment.shared.pacing.admit().await;
         let (row, pages) = self.locate(&offsets).await?;
         let is_repaired = !is_gap(&row) && self.upload_again(row).await?;
-        if is_repaired || !self.has_ledger() {
+        if is_repaired {
             return Ok((row.end, is_repaired));
         }
 

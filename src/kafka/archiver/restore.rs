@@ -103,7 +103,7 @@ pub(crate) async fn step(
         .await?;
     let config = replica.config();
     let continues = is_own && (replica.coordinates() || environment::has_archive(&config));
-    if continues && state.ledger.is_none() && leader.has_ledger() {
+    if continues && state.ledger.is_none() {
         // The heads up to the restored one are this history's now, and expire like its own.
         let mut inherited = head.obsolete.clone().unwrap_or_default().heads;
         let heads = Series::heads(id)
@@ -194,11 +194,10 @@ fn known_loss(leader: &Leader<'_>) -> Loss {
 /// Adds to what the restore reports as lost, before it goes on without that. Returns whether this
 /// broker did not know all of it.
 async fn record_loss(leader: &Leader<'_>, loss: Loss) -> Result<bool, ArchiveError> {
-    let (Some(what), id, known) = (loss.describe(), leader.replica.id(), known_loss(leader)) else {
+    let (Some(_), id, known) = (loss.describe(), leader.replica.id(), known_loss(leader)) else {
         return Ok(false);
     };
     let change = leader.environment.change(|metadata| {
-        metadata.check_restore_points(&format!("{what}, and restoring the rest"))?;
         let before = metadata.storage().history().loss(id);
         let mut all = before.cloned().unwrap_or_default();
         all.offsets.insert_all(&loss.offsets);
@@ -312,7 +311,6 @@ async fn finish(
     outcome: RestoreOutcome,
 ) -> Result<RestoreProgress, ArchiveError> {
     (restoration.newest, restoration.outcome) = (newest, outcome as u32);
-    restoration.obsolete.take_if(|_| !leader.has_ledger());
     leader.commit(ArchiveCommand::Restored(restoration)).await?;
     Ok(RestoreProgress::More)
 }

@@ -89,16 +89,6 @@ pub(crate) async fn prepare(
     if !environment.controller.catch_up_soon().await {
         return Err(Unavailable.into());
     }
-    let enabled = environment
-        .controller
-        .read(ClusterMetadata::check_storage_enabled);
-    enabled.map_err(ArchiveError::Other)?;
-    if as_of.is_some() {
-        environment
-            .controller
-            .read(|it| it.check_restore_points("--backup"))
-            .or_else(refused)?;
-    }
     if as_of > Some(environment.clock.now().0 + CLOCK_SKEW_MAX_MS) {
         return refused(
             "--backup is in the future: a time is in UTC unless it ends with an offset",
@@ -189,10 +179,10 @@ pub async fn restore_cluster(
     checked.map_err(|error| ArchiveError::Other(error.message))?;
 
     // Otherwise each partition verifies its own part, and reports what it lacks.
-    if (take_over && !accepts_loss) || !environment.has_restore_points() {
+    if take_over && !accepts_loss {
         let mut losses = Vec::from_iter(backup.damage.clone());
         let plans = plans(&backup, as_of);
-        let corrupt = match take_over && losses.is_empty() {
+        let corrupt = match losses.is_empty() {
             true => find_corruption(environment, bucket, &plans).await?,
             false => Vec::new(),
         };
@@ -200,10 +190,7 @@ pub async fn restore_cluster(
         losses.extend(corrupt);
         losses.sort_unstable();
         losses.dedup();
-        environment
-            .controller
-            .read(|it| refuse_losses(losses, it))
-            .or_else(refused)?;
+        refuse_losses(losses).or_else(refused)?;
     }
 
     let mut token = None;
@@ -294,9 +281,7 @@ async fn restore_metadata(
         value,
     };
     entries.insert(0, retention.into_iter().map(pin).collect());
-    if environment.has_restore_points() {
-        entries.extend(history);
-    }
+    entries.extend(history);
     let (old, attempt) = (&*metadata, environment.random_u64());
 
     let begun = Record::Storage(StorageChange::RestoreBegun {

@@ -150,10 +150,7 @@ pub(crate) async fn change_owner(
         losses.extend(environment.controller.read(recorded_losses));
         losses.sort_unstable();
         losses.dedup();
-        environment
-            .controller
-            .read(|it| refuse_losses(losses, it))
-            .or_else(refused)?;
+        refuse_losses(losses).or_else(refused)?;
     }
     let token = fence(environment, bucket, newest).await?;
     // The previous owner may have written until its lease ended.
@@ -161,13 +158,11 @@ pub(crate) async fn change_owner(
         check_drill_is_current(environment, bucket).await?;
     }
     let previous = readable_backup(environment).await?;
-    if environment.has_restore_points() {
-        let stored = stored_partitions(bucket, environment.controller.read(user_topics)).await?;
-        for ids in stored.chunks(MARKS_PER_ENTRY) {
-            environment
-                .record(Vec::from_iter(ids.iter().copied().map(mark)))
-                .await?;
-        }
+    let stored = stored_partitions(bucket, environment.controller.read(user_topics)).await?;
+    for ids in stored.chunks(MARKS_PER_ENTRY) {
+        environment
+            .record(Vec::from_iter(ids.iter().copied().map(mark)))
+            .await?;
     }
     environment
         .change(|controller| {

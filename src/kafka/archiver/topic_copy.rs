@@ -13,7 +13,7 @@ use ottla_state::topic_config::{TopicConfig, Values};
 
 use crate::environment::{Environment, has_archive, is_uploaded};
 use crate::error::{ArchiveError, refused};
-use crate::inspection::{find_losses, plan_of, plan_of_deleted, refuse_losses};
+use crate::inspection::{plan_of, plan_of_deleted};
 use crate::restore_point::read_restore_point;
 use crate::restore_request::{live_brokers, prepare, random_start};
 
@@ -128,11 +128,6 @@ pub async fn find_source(
         prepare(environment, request.as_of).await?,
         &environment.controller,
     );
-    if request.is_deleted {
-        controller
-            .read(|it| it.check_restore_points("--deleted"))
-            .or_else(refused)?;
-    }
     let is_own = match bucket.generation().await {
         Err(StoreError::NotOwner(_)) => false,
         outcome => outcome.map(|_| true)?,
@@ -253,22 +248,6 @@ pub async fn copy_topic(
     }
 
     let flushes = source.is_own && !source.is_deleted && is_uploaded(&source.config);
-    if !environment.has_restore_points() {
-        let plan = RestorePlan {
-            is_tiered: source.plan.is_tiered && !flushes,
-            ..source.plan.clone()
-        };
-        let losses = find_losses(
-            &environment.bucket()?.retrying(),
-            &[(&source.topic, plan)],
-            false,
-        )
-        .await?;
-        environment
-            .controller
-            .read(|it| refuse_losses(losses, it))
-            .or_else(refused)?;
-    }
     let copy = TopicCopy {
         name: new_name,
         id: random_topic_id(environment),
@@ -309,7 +288,7 @@ pub async fn copy_topic(
         );
         let mut records = records.map_err(|error| error.message)?;
         let planned = HistoryChange::of_topic(copy.id, TopicChange::Planned(source.plan.clone()));
-        records.extend(it.has_restore_points().then(|| planned.into()));
+        records.push(planned.into());
         Ok((records, true))
     });
     change.await

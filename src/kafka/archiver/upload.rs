@@ -28,9 +28,7 @@ impl Leader<'_> {
                 .pacing
                 .object_bytes(&environment.settings),
             chunk_bytes: environment.settings.chunk_bytes,
-            end: if flaws.has(Flaw::UploadUncommitted) {
-                self.replica.log().state().log_end_offset
-            } else if flaws.has(Flaw::UploadUnstable) {
+            end: if flaws.has(Flaw::UploadUnstable) {
                 marks.high_watermark
             } else {
                 marks.last_stable()
@@ -94,8 +92,7 @@ impl Leader<'_> {
 
         let marks = self.replica.watermarks();
         assert!(
-            row.end <= marks.high_watermark.max(marks.log_start).0
-                || flaws.has(Flaw::UploadUncommitted),
+            row.end <= marks.high_watermark.max(marks.log_start).0,
             "upload-uncommitted: {row:?} ends past {marks:?}"
         );
         let stored = self.put(&row, range.object).await;
@@ -175,16 +172,14 @@ impl Leader<'_> {
     /// Records a new object's name, and stores it.
     pub(crate) async fn put(&self, row: &Row, object: Bytes) -> Result<(), ArchiveError> {
         let name = row_path(self.replica.id(), row);
-        if self.has_ledger() {
-            let upload = BegunUpload {
-                row: *row,
-                at: self.now(),
-            };
-            self.record(LedgerChange::BeginUpload(upload)).await?;
-            if row.is_page() {
-                self.send(row.generation, &page_copy(&name), object.clone())
-                    .await?;
-            }
+        let upload = BegunUpload {
+            row: *row,
+            at: self.now(),
+        };
+        self.record(LedgerChange::BeginUpload(upload)).await?;
+        if row.is_page() {
+            self.send(row.generation, &page_copy(&name), object.clone())
+                .await?;
         }
         self.send(row.generation, &name, object).await
     }

@@ -9,7 +9,6 @@
 //! - [`Transactions`]: the transaction coordinators. `markers` delivers their markers to
 //!   partitions, and `peer_calls` handles their RPCs from other brokers.
 
-mod deprecated;
 pub mod groups;
 mod markers;
 mod metadata_check;

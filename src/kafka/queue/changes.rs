@@ -36,22 +36,16 @@ impl Changes {
         self.finished.len() + self.unfinished.len() + usize::from(self.transfers_locks)
     }
 
-    /// Returns at least one operation. Outcomes are stored only if `counts_outcomes`.
-    pub(crate) fn operations(&self, counts_outcomes: bool, flaws: Flaws) -> Vec<QueueOperation> {
+    /// Returns at least one operation.
+    pub(crate) fn operations(&self, flaws: Flaws) -> Vec<QueueOperation> {
         let unfinished = self.unfinished.iter().map(|(offsets, state)| Settlement {
             offsets: offsets.clone(),
             state: with_planted_bug(*state, flaws),
             is_dead_lettered: false,
         });
-        let (mut operations, mut settlements) = (Vec::new(), Vec::from_iter(unfinished));
-        if counts_outcomes && !self.finished.is_empty() {
+        let (mut operations, settlements) = (Vec::new(), Vec::from_iter(unfinished));
+        if !self.finished.is_empty() {
             operations.push(QueueOperation::Finish(self.finished.clone()));
-        } else {
-            settlements.extend(self.finished.iter().map(|(offsets, outcome)| Settlement {
-                offsets: offsets.clone(),
-                state: RecordState::Finished,
-                is_dead_lettered: *outcome == Outcome::DeadLettered,
-            }));
         }
         if !settlements.is_empty() || operations.is_empty() {
             operations.push(QueueOperation::Settle(settlements));

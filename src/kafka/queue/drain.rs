@@ -39,10 +39,7 @@ impl State {
 impl LoadedGroup {
     /// Returns whether a holder would lose its records if the leader changed now.
     fn needs_this_leader(&self) -> bool {
-        match self.counts_outcomes {
-            true => self.delivery.has_local_locks(),
-            false => self.delivery.counts().locked > 0,
-        }
+        self.delivery.has_local_locks()
     }
 }
 
@@ -64,9 +61,7 @@ impl PartitionQueues {
     fn store_locks(&self) -> Vec<Text> {
         let mut names: Vec<Text> = self.state.lock().groups.keys().cloned().collect();
         let store = |it: GroupAccess<'_>| {
-            if it.group.counts_outcomes {
-                it.group.delivery.transfer_locks();
-            }
+            it.group.delivery.transfer_locks();
             it.group.needs_this_leader()
         };
         names.retain(|name| self.with_group(name, store) == Some(true));

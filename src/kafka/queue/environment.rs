@@ -16,7 +16,6 @@ use ottla_raft::Node;
 use ottla_replica::{AppendWaitResult, ReplicaSet};
 use ottla_rpc::queue_calls::{self, APPEND_TIMEOUT};
 use ottla_state::group_config::GroupConfig;
-use ottla_state::metadata::ClusterVersion;
 use ottla_state::shard::{Moment, Now};
 use tokio::time::{Duration, Instant};
 
@@ -50,8 +49,6 @@ pub(crate) struct GroupView {
     pub(crate) config: Arc<GroupConfig>,
     /// The version of the cluster metadata.
     pub(crate) version: RaftIndex,
-    /// Whether the cluster has [`ClusterVersion::QUEUE_OUTCOMES`].
-    pub(crate) counts_outcomes: bool,
 }
 
 pub(crate) struct Environment {
@@ -124,7 +121,6 @@ impl Environment {
                 is_new_partition: id.partition.0 >= subscription.partitions,
                 config: metadata.queues().config(name),
                 version: metadata.version(),
-                counts_outcomes: metadata.cluster_version() >= ClusterVersion::QUEUE_OUTCOMES,
             })
         })
     }

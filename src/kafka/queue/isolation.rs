@@ -117,10 +117,7 @@ impl Queues {
 
         let (node, now) = (&self.environment.node, Instant::now());
         let mut activities = vec![self.activity(session.member, Some(session))];
-        if fetcher.kind == LockKind::Local
-            && view.counts_outcomes
-            && !node.flaws().has(Flaw::QueueLastAttemptNotIsolated)
-        {
+        if fetcher.kind == LockKind::Local && !node.flaws().has(Flaw::QueueLastAttemptNotIsolated) {
             let calls = self
                 .other_brokers(session, view)
                 .into_iter()

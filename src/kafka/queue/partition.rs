@@ -69,8 +69,6 @@ pub(crate) struct LoadedGroup {
     pub(crate) epoch: u64,
     /// The version of the cluster metadata that the group's configs come from.
     version: RaftIndex,
-    /// Whether the formats of cluster version 13 may be used.
-    pub(crate) counts_outcomes: bool,
     /// How often compaction had changed the log when the scan began.
     pub(crate) compactions: u64,
     /// Changes whenever the state is loaded, so that the results of older reads can be discarded.
@@ -100,7 +98,6 @@ impl LoadedGroup {
     pub(crate) fn update(&mut self, view: &GroupView) {
         if view.version > self.version {
             self.version = view.version;
-            self.counts_outcomes |= view.counts_outcomes;
             self.delivery.set_config(Arc::clone(&view.config));
         }
     }
@@ -273,8 +270,6 @@ impl PartitionQueues {
             delivery: Delivery::new(stored, Arc::clone(&view.config), self.flaws(), now),
             epoch: stored.epoch,
             version: view.version,
-            // The previous leader may have known a cluster version that this broker does not yet.
-            counts_outcomes: view.counts_outcomes || stored.outcomes.is_some(),
             compactions,
             generation: state.generations,
             waiters: VecDeque::new(),
@@ -433,8 +428,7 @@ impl PartitionQueues {
         let epoch = view.epoch.max(latest_epoch.unwrap_or(0));
         let open =
             needs_open.then(|| (view.name.detached(), QueueOperation::Open { epoch, start }));
-        let count = (needs_open && view.counts_outcomes)
-            .then(|| (view.name.detached(), QueueOperation::ResetOutcomes));
+        let count = needs_open.then(|| (view.name.detached(), QueueOperation::ResetOutcomes));
         let drops = obsolete
             .into_iter()
             .map(|(name, _)| (name, QueueOperation::Drop));

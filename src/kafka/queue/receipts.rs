@@ -72,13 +72,6 @@ impl Queues {
         let (kind, reason) = (parse(request)?, request.reason.as_ref().map(Text::detached));
         let (name, holder) = (&request.group_id, MemberId::of(&request.member_id));
         let view = self.environment.view(name, id)?;
-        if reason.is_some() {
-            let checked = self
-                .environment
-                .controller
-                .read(|it| it.check_queue_outcomes_enabled("A reason"));
-            checked.map_err(|why| QueueError::new(ErrorCode::UNSUPPORTED_VERSION, why))?;
-        }
         let (partition, mut outcomes) = (self.led(id)?, vec![NOT_HELD; request.deliveries.len()]);
         if !partition.load(&view)? {
             return Ok(outcomes);

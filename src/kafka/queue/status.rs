@@ -48,9 +48,7 @@ impl Queues {
             };
             status.start = stored.start.0;
             status.lag = stored.unfinished_below(marks.high_watermark);
-            if view.counts_outcomes {
-                status.outcomes = stored.outcome_counts().0.to_vec();
-            }
+            status.outcomes = stored.outcome_counts().0.to_vec();
             let locks = stored.locks.values().filter(|it| it.until > now.0);
             status.in_flight = locks.map(|_| 1).sum();
             (status.dead_letters, status.lost) = (stored.dead_letters, stored.lost);

@@ -205,7 +205,7 @@ impl PartitionQueues {
             settlements += taken.count();
             group.is_committing = true;
             round.waiters.append(&mut group.commit_waiters);
-            let operations = taken.operations(group.counts_outcomes, self.flaws());
+            let operations = taken.operations(self.flaws());
             round
                 .command
                 .0

@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use chrono::{DateTime, SecondsFormat};
 use ottla_base::clock::Clock;
 use ottla_base::ids::Timestamp;
 use ottla_config::Config;
 use ottla_metrics::SecurityMetrics;
 use ottla_state::access::NAME_BYTES_MAX;
 use serde::Serialize;
-use time::OffsetDateTime;
 use tokio::sync::watch;
 
 /// The queue size limit for events that any client can cause. Administrative changes have the
@@ -186,11 +186,8 @@ impl Audit {
 
 /// Formats a timestamp as RFC 3339 in UTC, with millisecond precision.
 pub fn rfc_3339(time: Timestamp) -> String {
-    let at = OffsetDateTime::from_unix_timestamp(time.0.div_euclid(1000))
-        .unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let ((year, month, day), (hour, minute, second)) = (at.to_calendar_date(), at.to_hms());
-    let (month, ms) = (u8::from(month), time.0.rem_euclid(1000));
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
+    let at = DateTime::from_timestamp_millis(time.0).unwrap_or_default();
+    at.to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
 #[cfg(test)]

@@ -7,7 +7,6 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose,
 };
-use time::OffsetDateTime;
 
 /// A certificate and its private key, both PEM-encoded.
 #[derive(Clone)]
@@ -123,12 +122,19 @@ fn common_name(name: &str) -> DistinguishedName {
     whole
 }
 
+/// The first time that a certificate cannot express, in seconds since the Unix epoch.
+const YEAR_10000: u64 = 253_402_300_800;
+
 fn with_validity(
     mut params: CertificateParams,
     valid: Range<i64>,
 ) -> Result<CertificateParams, String> {
-    let time =
-        |seconds| OffsetDateTime::from_unix_timestamp(seconds).map_err(|error| error.to_string());
+    let time = |seconds| match u64::try_from(seconds) {
+        Ok(seconds @ ..YEAR_10000) => {
+            Ok(rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(seconds))
+        }
+        _ => Err("a certificate must be valid between the years 1970 and 9999".to_owned()),
+    };
     (params.not_before, params.not_after) = (time(valid.start)?, time(valid.end)?);
     Ok(params)
 }

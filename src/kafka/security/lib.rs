@@ -17,8 +17,6 @@ pub mod authority;
 pub mod buckets;
 mod certificates;
 pub mod delegation;
-mod deprecated;
-#[doc(hidden)]
 pub mod fuzzing;
 mod identity;
 mod jwks;

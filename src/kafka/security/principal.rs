@@ -32,7 +32,6 @@ impl Principal {
 
     /// Makes the principal a user of a tenant, whose name it must end in. Only the tenant's admins
     /// are super users there.
-    #[doc(hidden)]
     #[must_use]
     pub fn in_tenant(self, namespace: &str) -> Self {
         Self {
@@ -43,14 +42,12 @@ impl Principal {
     }
 
     /// Returns the namespace of the principal's tenant.
-    #[doc(hidden)]
     #[must_use]
     pub fn namespace(&self) -> &str {
         &self.namespace
     }
 
     /// Returns the name that the tenant's ACLs use, such as `User:ann` for `ann@acme`.
-    #[doc(hidden)]
     #[must_use]
     pub fn local_name(&self) -> &str {
         match self.namespace.is_empty() {
@@ -60,7 +57,6 @@ impl Principal {
     }
 
     /// Like [`Self::local_name`], without `User:`.
-    #[doc(hidden)]
     #[must_use]
     pub fn local_user(&self) -> &str {
         &self.local_name()["User:".len()..]

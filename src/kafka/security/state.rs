@@ -160,7 +160,6 @@ impl Security {
     }
 
     /// Returns whether the admin port's metrics need a token.
-    #[doc(hidden)]
     #[must_use]
     pub const fn has_admin_token(&self) -> bool {
         self.admin_token.is_some()

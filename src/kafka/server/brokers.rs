@@ -181,17 +181,6 @@ impl Context {
         self.node.behind(id)
     }
 
-    /// Returns the number of the partition's voting replicas on live brokers, which Produce treats
-    /// as the ISR size.
-    #[must_use]
-    pub fn live_voters(&self, id: PartitionId) -> usize {
-        let brokers = self.controller.read(|controller| controller.holders(id));
-        brokers
-            .into_iter()
-            .filter(|broker| self.is_alive(*broker))
-            .count()
-    }
-
     /// Returns the leader id and epoch for a client that sent its request to the wrong broker
     /// (KIP-951). Both are -1 if unknown.
     #[must_use]

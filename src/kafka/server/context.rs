@@ -121,7 +121,6 @@ pub trait LinkApi: Send + Sync + 'static {
     /// Returns the status of all links.
     fn describe(&self) -> BoxFuture<'_, Vec<u8>>;
     /// Like [`Self::describe`], but a tenant other than the default one gets only the links into it.
-    #[doc(hidden)]
     fn describe_in<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Vec<u8>> {
         match namespace {
             "" => self.describe(),
@@ -187,13 +186,10 @@ pub struct Context {
     /// The cluster links. Set by the program that starts them.
     pub links: Arc<OnceLock<Weak<dyn LinkApi>>>,
     /// The Iceberg tables. Set by the program that starts them.
-    #[doc(hidden)]
     pub tables: OnceLock<Weak<dyn TableApi>>,
     /// The AMQP service, if this build has it.
-    #[doc(hidden)]
     pub amqp: OnceLock<Weak<dyn crate::amqp::AmqpApi>>,
     /// What multiplexed connections hold.
-    #[doc(hidden)]
     pub multiplex_slots: Arc<crate::multiplex_limits::Slots>,
     /// The static broker configs that DescribeConfigs reports.
     pub broker_configs: Vec<BrokerConfig>,
@@ -208,7 +204,6 @@ pub struct Context {
     /// The fetch sessions.
     pub sessions: FetchSessionCache,
     /// The tenants' shares of this broker.
-    #[doc(hidden)]
     pub tenants: Tenants,
     /// The health of all partitions.
     pub health: ScanCache<ClusterHealth>,
@@ -241,7 +236,6 @@ impl Context {
     }
 
     /// Returns the password of a user, whose name selects the tenant.
-    #[doc(hidden)]
     #[must_use]
     pub fn credential(&self, user: &str, hash: ScramHash) -> Option<Credential> {
         self.controller.read(|it| {
@@ -258,7 +252,6 @@ impl Context {
     ///
     /// # Errors
     /// Fails if that tenant has been deleted or locked out.
-    #[doc(hidden)]
     pub fn select_tenant(&self, principal: Principal) -> Result<Principal, &'static str> {
         self.controller
             .read(|it| match it.tenants().select(principal.user()) {

@@ -77,7 +77,6 @@ mod produce_check;
 mod produce_schema;
 mod produce_transaction;
 mod record_stream;
-mod report;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
 pub mod schema_registry;

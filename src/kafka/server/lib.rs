@@ -15,7 +15,6 @@ pub mod configs;
 pub mod connection;
 pub mod connection_counts;
 mod context;
-mod deprecated;
 pub mod dispatch;
 pub mod error;
 pub mod formation;
@@ -35,17 +34,14 @@ mod reply_queue;
 pub mod scan_cache;
 pub mod schemas;
 pub mod session;
-#[doc(hidden)]
 pub mod stop;
 pub mod table_feature;
 pub mod tables;
 pub mod telemetry;
 mod tenant_names;
 mod tenant_usage;
-#[doc(hidden)]
 pub mod tenants;
 pub mod throttle;
-#[doc(hidden)]
 pub mod tunnel;
 mod views;
 

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use ottla_base::ids::{
     BrokerId, PartitionId, PartitionIndex, ProducerId, RaftIndex, ReplicaId, Term, TopicId,
 };
-use ottla_base::sync::{Mutex as StateMutex, order};
+use ottla_base::sync::Mutex as StateMutex;
 use ottla_log::Log;
 use ottla_protocol::batch::HEADER_BYTES;
 use ottla_protocol::value::Text;
@@ -146,19 +146,12 @@ struct ProducerIds {
     end: i64,
 }
 
-/// The state machine that the controller group was opened with.
-enum Machine {
-    Shared(Arc<SharedMetadata>),
-    /// Only for users of the library who call [`ControllerHandle::new`].
-    Locked(Arc<StateMutex<ClusterMetadata, order::Controller>>),
-}
-
 /// The interface through which the rest of the broker accesses the controller.
 pub struct ControllerHandle {
     /// The inputs of the balancer's latest run on this broker.
     pub balancer_inputs: StateMutex<BalancerInputs>,
     group: Arc<Group>,
-    machine: Machine,
+    metadata: Arc<SharedMetadata>,
     wake: Arc<ControllerObserver>,
     order: Arc<Mutex<()>>,
     /// Held while this broker computes a change and forwards it to the leader.
@@ -180,31 +173,7 @@ impl ControllerHandle {
     #[must_use]
     pub fn new(
         group: Group,
-        machine: Arc<StateMutex<ClusterMetadata, order::Controller>>,
-        wake: Arc<ControllerObserver>,
-
-        broker: BrokerId,
-        fixed: Values,
-    ) -> Self {
-        Self::with_machine(group, Machine::Locked(machine), wake, broker, fixed)
-    }
-
-    /// Like [`Self::new`], but reads never wait.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_shared_metadata(
-        group: Group,
         metadata: Arc<SharedMetadata>,
-        wake: Arc<ControllerObserver>,
-        broker: BrokerId,
-        fixed: Values,
-    ) -> Self {
-        Self::with_machine(group, Machine::Shared(metadata), wake, broker, fixed)
-    }
-
-    fn with_machine(
-        group: Group,
-        machine: Machine,
         wake: Arc<ControllerObserver>,
         broker: BrokerId,
         fixed: Values,
@@ -213,7 +182,7 @@ impl ControllerHandle {
         Self {
             balancer_inputs: StateMutex::default(),
             group: Arc::new(group),
-            machine,
+            metadata,
             wake,
             order,
             forwarding: Mutex::default(),
@@ -281,20 +250,9 @@ impl ControllerHandle {
         self.group.log()
     }
 
-    /// Calls `read` with the committed state. `read` runs under the shared controller lock, so it
-    /// delays metadata changes but no other reader.
+    /// Calls `read` with the committed state.
     pub fn read<T>(&self, read: impl FnOnce(&ClusterMetadata) -> T) -> T {
-        let (shared, locked);
-        read(match &self.machine {
-            Machine::Shared(metadata) => {
-                shared = metadata.read();
-                &shared
-            }
-            Machine::Locked(metadata) => {
-                locked = metadata.lock();
-                &locked
-            }
-        })
+        read(&self.metadata.read())
     }
 
     /// Looks up a topic's id by name.
@@ -304,21 +262,18 @@ impl ControllerHandle {
     }
 
     /// Returns the id of the topic or view with this name.
-    #[doc(hidden)]
     #[must_use]
     pub fn readable_id(&self, name: &str) -> Option<TopicId> {
         self.read(|it| Some(it.readable(name)?.id))
     }
 
     /// Returns the id of the topic that has the records of the topic or view with this name.
-    #[doc(hidden)]
     #[must_use]
     pub fn source_id(&self, name: &str) -> Option<TopicId> {
         self.read(|it| Some(it.readable(name)?.source.id))
     }
 
     /// Returns the source of the view with this id. Any other id is returned as it is.
-    #[doc(hidden)]
     #[must_use]
     pub fn source_of(&self, id: TopicId) -> TopicId {
         self.read(|it| it.tenants().views().by_id(id).map_or(id, |it| it.source))

@@ -8,7 +8,6 @@
 //! - [`avoided_brokers`]: tells replica placement which brokers to avoid.
 
 pub mod avoided_brokers;
-mod deprecated;
 pub mod handle;
 pub mod leadership;
 pub mod pacing;

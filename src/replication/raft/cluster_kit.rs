@@ -264,10 +264,6 @@ impl Cluster {
             }),
             of,
         );
-        // Mix both kinds of append streams, as during an upgrade.
-        if broker != 3 {
-            peers.use_framed_appends();
-        }
         for other in self.nodes.keys().filter(|other| **other != broker) {
             peers
                 .set_address(BrokerId(*other), &address(*other))

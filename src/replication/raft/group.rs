@@ -452,13 +452,6 @@ impl Group {
         self.parts.scope.tasks.spawn(Box::pin(task));
     }
 
-    /// Starts `task` on this group's shard, where it exchanges messages with the Raft core without
-    /// waking a thread. The task must not block. The returned future completes or panics with the
-    /// task, and cancels it when dropped.
-    pub fn run_on_shard(&self, task: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
-        Box::pin(self.parts.scope.tasks.run(task))
-    }
-
     /// Returns whether the Raft core is running or hibernating, as opposed to stopped or failed.
     #[must_use]
     pub fn is_alive(&self) -> bool {

@@ -48,22 +48,6 @@ impl Lag {
         self.groups.is_empty()
     }
 
-    /// Returns the groups that have lagging followers, each with the brokers of those followers.
-    pub(super) fn behind(&self) -> Vec<(PartitionId, Vec<BrokerId>)> {
-        let behind = self
-            .groups
-            .iter()
-            .filter(|(_, behind)| !behind.voters.is_empty());
-        behind
-            .map(|(group, behind)| {
-                (
-                    *group,
-                    behind.voters.iter().map(|(broker, _)| *broker).collect(),
-                )
-            })
-            .collect()
-    }
-
     /// Returns, for each broker, the number of groups in which it is lagging and its maximum lag in
     /// entries.
     pub(super) fn by_broker(&self) -> BTreeMap<BrokerId, (usize, u64)> {

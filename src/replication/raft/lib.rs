@@ -13,7 +13,6 @@ mod ack_check;
 pub mod applier;
 mod commit_wakeups;
 mod core;
-mod deprecated;
 mod direct;
 mod divergence;
 mod entries;

@@ -25,7 +25,6 @@ mod contacts;
 #[cfg(test)]
 mod contacts_tests;
 mod controller_heartbeats;
-mod deprecated;
 mod detector;
 mod directory;
 mod directory_sync;
@@ -48,7 +47,7 @@ mod relay;
 mod relayed_claims;
 mod serving;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod tick;
 mod timing;
 mod voters;
@@ -59,7 +58,6 @@ mod work_queue;
 
 pub use claims::Claims;
 pub use contacts::FULL_MESH_BROKERS_MAX;
-pub use deprecated::LeaseInputs;
 pub use detector::{Due, Liveness};
 pub use flapping::STEADY_AFTER;
 pub(crate) use group::IN_USE_FOR;

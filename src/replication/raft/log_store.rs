@@ -94,7 +94,6 @@ pub async fn store_initial_term(
 ///
 /// # Errors
 /// Fails on a journal error.
-#[doc(hidden)]
 pub async fn raise_stored_term(
     journal: &Arc<Journal>,
     id: PartitionId,
@@ -114,7 +113,6 @@ pub async fn raise_stored_term(
 ///
 /// # Errors
 /// Fails if the vote cannot be decoded.
-#[doc(hidden)]
 pub fn stored_term(journal: &Journal, id: PartitionId) -> io::Result<Option<Term>> {
     let vote = journal.vote(id).map(|it| decode_vote(&it)).transpose()?;
     Ok(vote.map(|it| Term(it.leader_id.term)))

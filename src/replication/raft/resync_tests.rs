@@ -17,7 +17,6 @@ const SETTLED: Duration = Duration::from_secs(5);
 /// Starts three brokers, with broker 1 as the leader of a group that has one record.
 async fn start(flaws: Flaws) -> (Cluster, Term) {
     let cluster = Cluster::start_with(3, 3, flaws).await;
-    (1..=3).for_each(|broker| cluster.node(broker).use_incremental_heartbeats());
     let term = cluster.elect(1).await;
     cluster.propose(1, term, "a record").await.unwrap();
     sleep(SETTLED).await;

@@ -12,7 +12,7 @@ use crate::cluster_kit::Cluster;
 use crate::node::cluster_clock::ClusterClock;
 use crate::node::directory_witness::DirectoryWitness;
 
-/// Broker 1 replicates over framed streams, and broker 3 over gRPC.
+/// The leader comes first.
 const ROLES: [[i32; 3]; 2] = [[1, 2, 3], [3, 1, 2]];
 
 /// Returns a cluster that the first of `brokers` leads, and their witnesses in that order.

@@ -23,7 +23,6 @@ impl Group {
     ///
     /// # Errors
     /// Fails if the log cannot be truncated.
-    #[doc(hidden)]
     pub async fn stop_without_tail(&self, term: Term) -> io::Result<bool> {
         self.stop().await;
         if self.parts.store.stored_vote()? != Some(self_vote(self.me(), term.0, true)) {
@@ -38,7 +37,6 @@ impl Group {
     /// Returns the first of the uncommitted entries that this replica has appended as the leader, if its
     /// data directory was reverted. After a resume from a memory snapshot, other replicas may have
     /// different entries with the same ids, which Raft would never notice.
-    #[doc(hidden)]
     #[must_use]
     pub fn suspect_tail(&self) -> Option<RaftIndex> {
         let node = &self.parts.node;

@@ -8,7 +8,6 @@
 mod activity;
 mod append;
 mod archived;
-mod deprecated;
 mod follower;
 pub mod leader;
 mod membership;

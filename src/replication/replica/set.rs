@@ -192,7 +192,6 @@ impl ReplicaSet {
     }
 
     /// Returns the changes of leaders in topics that have a table.
-    #[doc(hidden)]
     pub const fn changed_tables(&self) -> &ChangedLeaders {
         &self.changed_tables
     }

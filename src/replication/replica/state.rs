@@ -142,7 +142,6 @@ impl Replica {
     }
 
     /// Like [`Replica::watermarks_at`]. A list that reads this replica under several names gives each an `alias`.
-    #[doc(hidden)]
     #[must_use]
     pub fn watermarks_as(
         &self,
@@ -631,7 +630,6 @@ impl Replica {
     ///
     /// # Errors
     /// Fails if the log cannot be truncated.
-    #[doc(hidden)]
     pub async fn close_without_tail(&self, term: Term) -> std::io::Result<bool> {
         self.published.node.close(self.id);
         self.published.marks.update(|marks| marks.term = None);

@@ -17,7 +17,6 @@ impl Drop for CompactionPause {
     }
 }
 
-#[doc(hidden)]
 impl Replica {
     /// Lowers `held`, the offset from which time-based retention keeps records, to what the table needs.
     #[must_use]

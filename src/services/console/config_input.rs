@@ -18,9 +18,9 @@ fn missing_unit(name: &str, value: &str) -> Option<(&'static str, &'static str)>
 }
 
 /// Converts a typed value to the one that the broker takes.
-pub(super) fn parse(name: &str, typed: &str, needs_unit: bool) -> Result<String, String> {
+pub(super) fn parse(name: &str, typed: &str) -> Result<String, String> {
     let value = parse_value(name, lenient::unquoted(typed.trim()))?;
-    match missing_unit(name, &value).filter(|_| needs_unit) {
+    match missing_unit(name, &value) {
         Some((unit, examples)) if !typed.contains(|it: char| it.is_ascii_alphabetic()) => Err(
             format!("{name}: the value needs a unit, as in {examples} or {value}{unit}"),
         ),
@@ -44,15 +44,12 @@ mod tests {
                      delete.retention.ms min.compaction.lag.ms max.compaction.lag.ms";
         for name in names.split(' ') {
             for typed in ["30", " 30 ", "\"30\"", "+30", "30.0", "0", "604800000"] {
-                assert!(parse(name, typed, true).is_err(), "{name}={typed}");
+                assert!(parse(name, typed).is_err(), "{name}={typed}");
             }
             for value in ["-2", "-1", "0", "31", "604800000", "9223372036854775807"] {
-                assert_eq!(
-                    parse(name, &editable(name, value), true).as_deref(),
-                    Ok(value)
-                );
+                assert_eq!(parse(name, &editable(name, value)).as_deref(), Ok(value));
             }
         }
-        assert_eq!(parse("segment.ms", "30", true).as_deref(), Ok("30"));
+        assert_eq!(parse("segment.ms", "30").as_deref(), Ok("30"));
     }
 }

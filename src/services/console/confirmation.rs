@@ -3,9 +3,6 @@
 //! A destructive handler changes nothing: it returns a [`Plan`]. The confirmation posts the same
 //! fields again with the plan's fingerprint, and the new plan runs only if its fingerprint is the
 //! same. Nothing is stored in between.
-//!
-//! Routes are a compatibility promise, so a program's post runs at once, unless its confirmation is
-//! [mandatory](Confirmation::mandatory).
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -14,13 +11,13 @@ use maud::{Markup, html};
 use ottla_admin_client::impact::Impact;
 use ottla_cli_common::connect::Failure;
 
-use crate::page_request::{INTERACTIVE, PageRequest, PageResponse, PageResult};
+use crate::page_request::{PageRequest, PageResponse, PageResult};
 use crate::show::{input, sentence, with_code};
 
 const FINGERPRINT: &str = "fingerprint";
 const TYPED_NAME: &str = "confirm";
 /// The fields that a confirmation does not repeat. A password is never written into a page.
-const UNREPEATED_FIELDS: [&str; 5] = ["token", "password", INTERACTIVE, FINGERPRINT, TYPED_NAME];
+const UNREPEATED_FIELDS: [&str; 4] = ["token", "password", FINGERPRINT, TYPED_NAME];
 
 /// What the user sees before a change.
 pub(super) struct Confirmation {
@@ -33,7 +30,6 @@ pub(super) struct Confirmation {
     typed_name: Option<(&'static str, String)>,
     /// Whether it replaces a confirmation whose plan is out of date.
     is_repeated: bool,
-    is_mandatory: bool,
 }
 
 /// A change that has not started.
@@ -53,7 +49,6 @@ impl Confirmation {
             details: html! {},
             typed_name: None,
             is_repeated: false,
-            is_mandatory: false,
         }
     }
 
@@ -65,12 +60,6 @@ impl Confirmation {
     pub(super) fn with_typed_name(self, kind: &'static str, name: &str) -> Self {
         let typed_name = Some((kind, name.to_owned()));
         Self { typed_name, ..self }
-    }
-
-    /// Requires the confirmation from programs too, for a loss that the request does not name.
-    pub(super) fn mandatory(mut self) -> Self {
-        self.is_mandatory = true;
-        self
     }
 
     /// Returns the plan that runs `change` after this confirmation.
@@ -121,10 +110,7 @@ impl Plan<'_> {
             .filter(|(name, _)| !UNREPEATED_FIELDS.contains(name))
             .collect();
         let confirmation = &mut self.confirmation;
-        // A program may copy a form's hidden fields, but no form has the name before it asks.
-        let is_program = !visit.is_interactive() || visit.has(TYPED_NAME);
         let may_run = match visit.field(FINGERPRINT) {
-            "" if is_program && !confirmation.is_mandatory => true,
             "" => confirmation.impact.effects.is_empty() && confirmation.typed_name.is_none(),
             shown => shown == confirmation.fingerprint(&visit.path, &fields),
         };

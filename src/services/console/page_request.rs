@@ -20,8 +20,6 @@ use ottla_http_server::site::Site;
 const ROWS: usize = 50;
 /// The broker request timeout for read-only pages.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// The hidden field that distinguishes the console's own forms from a program's post.
-pub(super) const INTERACTIVE: &str = "interactive";
 
 pub(super) struct PageRequest {
     pub(super) site: Rc<Site>,
@@ -139,11 +137,6 @@ impl PageRequest {
         self.fields.iter().any(|(known, _)| known == name)
     }
 
-    /// Returns whether a person submitted one of the console's forms, and so can be asked.
-    pub(super) fn is_interactive(&self) -> bool {
-        self.has(INTERACTIVE)
-    }
-
     /// Parses a field with one of the CLI's value parsers. The error includes the field name.
     pub(super) fn read<T>(
         &self,
@@ -234,7 +227,6 @@ impl PageRequest {
         html! {
             form method="post" action=(action) {
                 input type="hidden" name="token" value=(self.session.token);
-                input type="hidden" name=(INTERACTIVE) value="on";
                 @for (name, value) in hidden { input type="hidden" name=(name) value=(value); }
                 (controls)
             }

@@ -38,7 +38,6 @@ pub struct Authorization {
     /// A hash that identifies these credentials.
     pub digest: [u8; 32],
     /// The namespace of the caller's tenant, once the credentials have been verified.
-    #[doc(hidden)]
     pub namespace: String,
 }
 

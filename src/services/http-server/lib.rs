@@ -6,7 +6,6 @@ pub mod body;
 mod connection;
 pub mod guard;
 pub mod port;
-#[doc(hidden)]
 pub mod shares;
 pub mod site;
 pub mod target;

@@ -128,7 +128,6 @@ pub(crate) async fn run(environment: Arc<Environment>, runtime: Arc<LinkRuntime>
             () = Box::pin(sync_schemas(environment, runtime, link)) => {}
         }
         runtime.forget(|_| true);
-        *runtime.unmirrored.lock() = None;
     }
 }
 

@@ -140,11 +140,6 @@ impl Environment {
         self.context.controller.read(read)
     }
 
-    /// Returns whether the cluster version allows source records, holds and the newer settings.
-    pub(crate) fn has_source_records(&self) -> bool {
-        self.read(ClusterMetadata::has_source_records)
-    }
-
     /// Every cluster starts at id 0, so the source has issued the same low ids as any other.
     pub(crate) fn may_share_producer_ids(&self, link: &str) -> bool {
         let others = self.read(|it| it.producer_ids_beside(link));

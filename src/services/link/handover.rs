@@ -38,7 +38,7 @@ pub(crate) enum Step {
     Plan(failover::Limits),
     FailOver(failover::Limits),
     Demote(demotion::Separation),
-    /// Ends the hold, if there is one. Requires cluster version 17.
+    /// Ends the hold, if there is one.
     Release,
 }
 

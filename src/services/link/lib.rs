@@ -10,6 +10,7 @@ mod error;
 mod fetch;
 mod groups;
 mod handover;
+mod local_topics;
 mod peers;
 mod profiles;
 mod promotion;
@@ -23,7 +24,6 @@ mod source_records;
 mod status;
 mod sync;
 mod tracker;
-mod unmirrored;
 
 pub use profiles::{ProfileDirectory, Profiles, SourceProfile};
 pub use service::Links;

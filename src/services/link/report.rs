@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::environment::Environment;
 use crate::runtime::LinkRuntime;
-use crate::{source_records, unmirrored};
 
 #[derive(Default, Deserialize, Serialize)]
 pub(crate) struct BrokerReport {
@@ -49,9 +48,6 @@ pub(crate) fn of(environment: &Environment, link: &str) -> BrokerReport {
             .into_iter()
             .map(|(task, it)| (task.to_owned(), it)),
     );
-    if !source_records::are_complete(environment, link) {
-        unmirrored::add_last_seen(environment, link, &mut report.syncs);
-    }
     report
 }
 

@@ -13,7 +13,6 @@ mod rollback;
 use configure::{alter, create, delete, set_paused};
 use decision::Decision;
 use ottla_admin_client::links::{Action, LinkRequest, Outcome};
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 
 use crate::environment::{Environment, find_link};
 use crate::error::{Error, Result};
@@ -38,18 +37,6 @@ pub(crate) async fn handle(
     if !environment.context.controller.catch_up_soon().await {
         return Err(Error::unavailable("the controller is not available"));
     }
-    let (needed, feature) = match &action {
-        Action::Create(it) | Action::Alter(it) if it.need_source_records() => {
-            (ClusterVersion::SOURCE_RECORDS, "This setting of a link")
-        }
-        Action::Release(_) => (ClusterVersion::SOURCE_RECORDS, "A release of held records"),
-        _ => (ClusterVersion::LINKS, "A cluster link"),
-    };
-    environment
-        .read(ClusterMetadata::cluster_version)
-        .require(needed, feature)
-        .map_err(Error::refused)?;
-
     let link = environment.read(|it| find_link(it, &name).cloned());
     let (outcome, decide): (_, Decision) = match action {
         Action::Create(settings) => create(environment, name, settings).await?,

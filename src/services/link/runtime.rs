@@ -24,8 +24,6 @@ pub(crate) struct LinkRuntime {
     pub(crate) wake_finisher: Notify,
     /// The source's brokers, in case the bootstrap brokers are down.
     pub(crate) brokers: Mutex<Vec<String>>,
-    /// Below cluster version 17: when the source's topics were last listed, and the selected ones that had no mirror.
-    pub(crate) unmirrored: Mutex<Option<(Instant, Vec<String>)>>,
     /// Held during an import of schemas.
     pub(crate) schema_import: tokio::sync::Mutex<()>,
     /// Held during a sync of ACLs, so that an older listing never follows a newer one.

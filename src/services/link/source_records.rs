@@ -1,5 +1,5 @@
 //! Stores one record for each selected topic of the source, so that a failover knows what is missing
-//! after a restart or an election. Nothing is stored below cluster version 17.
+//! after a restart or an election.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -154,7 +154,7 @@ pub(crate) async fn store_listing(
         next.listed_at = is_complete.then_some(now);
         Ok(Vec::from_iter(is_needed.then(|| change(&link.name, next))))
     };
-    while environment.has_source_records() && !environment.read(decide)?.is_empty() {
+    while !environment.read(decide)?.is_empty() {
         environment.commit(&decide).await?;
     }
     Ok(())
@@ -193,7 +193,7 @@ pub(crate) async fn store_deletions(
             .filter(|it| all.origin_of(it).is_err())
             .cloned(),
     );
-    let named = match doubtful.is_empty() || !environment.has_source_records() {
+    let named = match doubtful.is_empty() {
         true => None,
         false => Some(SourceTopics::of(environment, client, &doubtful, Whom::Any).await?),
     };
@@ -237,9 +237,7 @@ pub(crate) async fn store_warnings(
             warnings: vec![TaskWarnings { task, lines }],
             ..Default::default()
         };
-        Ok(Vec::from_iter(
-            (is_new && metadata.has_source_records()).then(|| change(&link.name, next)),
-        ))
+        Ok(Vec::from_iter(is_new.then(|| change(&link.name, next))))
     };
     environment.commit_if_needed(&decide).await
 }
@@ -258,15 +256,6 @@ pub(crate) fn is_orphan(environment: &Environment, topic: TopicId) -> bool {
         Some(mirror.is_placeholder || record.is_some_and(|it| it.is_deleted))
     };
     environment.read(is_orphan) == Some(true)
-}
-
-/// Returns whether the records replace the controller leader's memory.
-pub(crate) fn are_complete(environment: &Environment, link: &str) -> bool {
-    environment.read(|it| {
-        it.links()
-            .source(link)
-            .is_some_and(|it| it.listed_at.is_some())
-    })
 }
 
 /// Returns whether the source added a partition after its mirror was created.

@@ -11,7 +11,7 @@ use crate::environment::{Environment, MirroredTopic};
 use crate::peers::{self, PeerRequest};
 use crate::report::{BrokerReport, show_phase};
 use crate::sync::configs::OVERCOMPACTED;
-use crate::{source_records, unmirrored};
+use crate::{local_topics, source_records};
 
 pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
     let (topics, controller) = (
@@ -78,14 +78,11 @@ pub(crate) async fn of(environment: &Environment, link: &Link) -> LinkStatus {
         listed_time_ms: None,
         local_topics_warning: match is_syncing {
             true => None,
-            false => unmirrored::local_warning(environment, link, |_| true),
+            false => local_topics::warning(environment, link, |_| true),
         },
     };
     let now = environment.now();
-    match source_records::are_complete(environment, &link.name) {
-        true => environment.read(|it| source_records::describe(it, &mut status, now)),
-        false => unmirrored::take_last_seen(&mut status, now),
-    }
+    environment.read(|it| source_records::describe(it, &mut status, now));
     add_standing_warnings(&mut status, now);
     status
 }

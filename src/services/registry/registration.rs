@@ -324,13 +324,6 @@ impl Candidate {
         })
     }
 
-    /// Refuses a schema whose records an older partition leader would reject.
-    fn check_cluster_version(&self, request: &Request<'_>) -> ApiResult<()> {
-        self.parsed.new_feature().map_or(Ok(()), |feature| {
-            request.check_extensions_enabled(&format!("A schema with {feature}"))
-        })
-    }
-
     fn stored(
         &self,
         text: String,
@@ -482,7 +475,6 @@ pub(crate) fn register(
         return registered(request, subject, known);
     }
     mistake.map_or(Ok(()), Err)?;
-    candidate.check_cluster_version(request)?;
 
     settings::check_writable(request, subject)?;
     if is_importing || id.is_some() {
@@ -582,7 +574,6 @@ fn import(
             Err(ApiError::new(NOT_PERMITTED, why))
         }
         None => {
-            candidate.check_cluster_version(request)?;
             let version = number.map_or_else(|| next_version(request, subject), Ok)?;
             add_version(request, subject, (version, Some(id)), stored)
         }

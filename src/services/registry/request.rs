@@ -6,7 +6,6 @@ use std::sync::Arc;
 use ottla_http_server::target::Target;
 use ottla_schema::{Budget, Incompatibility, Schema};
 use ottla_schema_budget::Reservation;
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 use ottla_state::schemas::names::{DEFAULT_CONTEXT, context_of, qualify, split};
 use ottla_state::schemas::{SchemaChange, SchemaStore, StoredSchema, Version};
 use serde::Serialize;
@@ -14,8 +13,7 @@ use serde::de::DeserializeOwned;
 
 use crate::access::Caller;
 use crate::error::{
-    ApiError, ApiResult, BAD_REQUEST, INVALID_SUBJECT, INVALID_VERSION, NOT_PERMITTED,
-    VERSION_NOT_FOUND,
+    ApiError, ApiResult, BAD_REQUEST, INVALID_SUBJECT, INVALID_VERSION, VERSION_NOT_FOUND,
 };
 use crate::wire::{SchemaResponse, to_json};
 
@@ -146,18 +144,6 @@ impl<'a> Request<'a> {
             .map(|it| qualify(it, &subject))
             .find(|it| exists(it));
         found.unwrap_or(subject)
-    }
-
-    /// Refuses a `feature` that a broker of the cluster may be too old for.
-    pub(crate) fn check_extensions_enabled(&self, feature: &str) -> ApiResult<()> {
-        let version = self
-            .caller
-            .context
-            .controller
-            .read(ClusterMetadata::cluster_version);
-        version
-            .require(ClusterVersion::SCHEMA_EXTENSIONS, feature)
-            .map_err(|why| ApiError::new(NOT_PERMITTED, why))
     }
 
     pub(crate) fn body<T: DeserializeOwned>(&self) -> ApiResult<T> {

@@ -342,9 +342,6 @@ impl Registry {
         if !controller.catch_up_soon().await {
             return Err(unavailable());
         }
-        controller
-            .read(ClusterMetadata::check_schemas_enabled)
-            .map_err(|why| ApiError::new(NOT_PERMITTED, why))?;
 
         let queue = if job.caller.request.method == "POST" {
             &self.checks

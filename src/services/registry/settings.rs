@@ -209,9 +209,6 @@ pub(crate) fn put_config(request: &Request<'_>, scope: &str) -> ApiResult<Outcom
         rule_set.canonicalize()?;
     }
     check_writable(request, scope)?;
-    if config.validate_new_schemas == Some(false) {
-        request.check_extensions_enabled("validateNewSchemas=false")?;
-    }
 
     let mut given: Fields = serde_json::from_str(&to_json(&config)).unwrap_or_default();
     given.retain(|_, value| !value.is_null());

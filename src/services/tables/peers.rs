@@ -58,7 +58,7 @@ pub(crate) async fn call<T: DeserializeOwned>(
         {
             true => Err(Error::failed(format!("broker {broker}: {why}"))),
             false => Err(Error::failed(format!(
-                "broker {broker} cannot write tables: run a build with `--features tables` there"
+                "broker {broker} cannot write tables: upgrade it"
             ))),
         }
     })

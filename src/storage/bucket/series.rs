@@ -121,20 +121,18 @@ impl Series {
         Ok(all)
     }
 
-    /// Stores a sealed revision, and with a `time` also its second copy.
+    /// Stores a sealed revision, and its second copy.
     pub async fn write(
         &self,
         bucket: &Bucket,
         revision: Revision,
         object: Bytes,
-        time: Option<i64>,
+        time: i64,
     ) -> Result<(), StoreError> {
         let (path, generation) = (self.path(revision), revision.generation);
         // First, so that a revision is never listed without its time.
-        if let Some(time) = time {
-            let copy = format!("{path}.{time:015}");
-            bucket.put(generation, &copy, object.clone()).await?;
-        }
+        let copy = format!("{path}.{time:015}");
+        bucket.put(generation, &copy, object.clone()).await?;
         bucket.put_once(generation, &path, object).await
     }
 
@@ -256,7 +254,7 @@ mod tests {
         let bucket = Bucket::new(store.handle(BrokerId(1)), "a");
         bucket.set_claim(Some(bucket.claim(1, 7).await.unwrap().token));
         for number in [9, 10, 11] {
-            let time = Some(100 * i64::from(number));
+            let time = 100 * i64::from(number);
             series
                 .write(&bucket, revision(number), seal(&[number]), time)
                 .await
@@ -279,7 +277,7 @@ mod tests {
         // A damaged object is replaced, but not that of another history.
         let write = async |body| {
             series
-                .write(&bucket, revision(11), seal(&[body]), None)
+                .write(&bucket, revision(11), seal(&[body]), 1_100)
                 .await
         };
         assert_eq!(write(11).await, Ok(()));

@@ -107,7 +107,6 @@ impl Flusher {
     }
 
     /// Returns whether any log has been appended to since the last call.
-    #[doc(hidden)]
     pub fn take_written(&self) -> bool {
         self.was_written.swap(false, Ordering::Relaxed)
     }
@@ -194,7 +193,6 @@ impl Flusher {
 
     /// Sets how long a write may wait for the disk before consumers' reads are slowed down. Without
     /// this call, they yield to any delay.
-    #[doc(hidden)]
     pub fn set_latency_budget(&self, budget: Duration) {
         self.pacer.set_latency_budget(budget);
     }

@@ -128,7 +128,6 @@ impl Log {
 
     /// Lets small appends stay in memory, or with `None` makes each append write its entries. The
     /// caller must flush through the WAL that `budget` belongs to.
-    #[doc(hidden)]
     pub fn buffer_appends(&self, budget: Option<Arc<TailBudget>>) {
         self.shared_mut().tails = budget;
     }

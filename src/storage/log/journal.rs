@@ -202,20 +202,17 @@ impl Journal {
     }
 
     /// Returns [`GroupState::vote`] without copying the rest of the group's state.
-    #[doc(hidden)]
     #[must_use]
     pub fn vote(&self, id: PartitionId) -> Option<Bytes> {
         self.queue().groups.0.get(&id)?.vote.clone()
     }
 
     /// Writes a record that changes nothing, and calls `done` after the sync.
-    #[doc(hidden)]
     pub fn probe(self: &Arc<Self>, done: JournalCallback) {
         self.submit(Request::Record(Record::Format(frame::FORMAT_VERSION)), done);
     }
 
     /// Returns the last state passed to [`Journal::put_witness`] that is durable.
-    #[doc(hidden)]
     #[must_use]
     pub fn witness(&self) -> Option<Arc<Witness>> {
         let queue = self.queue();
@@ -228,7 +225,6 @@ impl Journal {
     }
 
     /// Stores the directory's write count and those of its peers, and calls `done` after the sync.
-    #[doc(hidden)]
     pub fn put_witness(self: &Arc<Self>, witness: Witness, done: JournalCallback) {
         self.put(
             PartitionId::CONTROLLER,

@@ -31,7 +31,6 @@ mod codec;
 mod contents;
 #[cfg(test)]
 mod crash_tests;
-mod deprecated;
 pub mod disk;
 pub mod entry;
 mod entry_cache;

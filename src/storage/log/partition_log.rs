@@ -451,7 +451,6 @@ impl Log {
     }
 
     /// Returns whether appended entries have yet to be written to their file.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_tail(&self) -> bool {
         let shared = self.shared();

@@ -55,7 +55,6 @@ pub fn empty_log(
 }
 
 /// Deletes the files of a closed log, except those that were set aside. Blocks.
-#[doc(hidden)]
 pub fn delete_log(disk: &dyn Disk, id: PartitionId) -> io::Result<()> {
     for dir in [cleaned_directory(id), directory(id)] {
         for entry in ignore_not_found(disk.list(&dir))?.unwrap_or_default() {

@@ -36,13 +36,11 @@ pub struct DeletedSegments {
 impl Log {
     /// Records that an entry which is committed, but does not fit on this disk, deletes the records
     /// below `offset`.
-    #[doc(hidden)]
     pub fn set_deleted_by_leader(&self, offset: Offset) {
         (self.deleted_by_leader).fetch_max(offset.0, std::sync::atomic::Ordering::Relaxed);
     }
 
     /// Returns the highest offset passed to [`Log::set_deleted_by_leader`].
-    #[doc(hidden)]
     #[must_use]
     pub fn deleted_by_leader(&self) -> Offset {
         Offset((self.deleted_by_leader).load(std::sync::atomic::Ordering::Relaxed))

@@ -20,7 +20,6 @@ pub const NAME_BYTES_MAX: usize = 1024;
 /// The maximum number of ACLs. The same limit applies separately to users and to quota entities.
 pub const ENTRIES_MAX: usize = 200_000;
 /// The same limit within a tenant.
-#[doc(hidden)]
 pub const TENANT_ENTRIES_MAX: usize = 10_000;
 
 #[cfg(test)]

@@ -2,12 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The config key for the compaction status. DescribeConfigs returns one `<key>.<partition>` entry
-/// per partition, with its [`CompactionStatus`] as JSON.
-pub const STATUS: &str = "ottla.compaction";
-/// The config key that triggers a compaction pass when IncrementalAlterConfigs sets it to `now`.
-pub const COMPACT: &str = "ottla.compact";
-
 /// A partition's compaction status as of the leader's last check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

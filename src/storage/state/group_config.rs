@@ -27,10 +27,8 @@ pub const STRICT_RECORD_LIMIT: &str = "share.record.limit.strict";
 pub const RETENTION_HOLD: &str = "share.retention.hold";
 
 /// The name of the config that identifies the topic and the selector of an AMQP subscription.
-#[doc(hidden)]
 pub const SUBSCRIPTION_ID: &str = "share.subscription.id";
 /// The configs with which a share group behaves as JMS applications expect.
-#[doc(hidden)]
 pub const JMS_CONFIGS: [(&str, &str); 3] = [
     ("share.isolation.level", "read_committed"),
     ("share.ordering", "key"),
@@ -368,11 +366,6 @@ pub fn is_hidden_by_default(name: &str) -> bool {
         ]
         .iter()
         .any(|it| name.ends_with(it))
-}
-
-/// Returns whether a group config needs cluster version 15.
-pub(crate) fn needs_client_apis(name: &str) -> bool {
-    name.starts_with("streams.") || name.ends_with(".assignor.offload.enable")
 }
 
 /// Validates a change of a group's configs from `present` to `values`. Unchanged values are not

@@ -20,7 +20,6 @@ pub mod broker_config;
 pub mod clients;
 pub mod compaction;
 pub mod compaction_status;
-mod deprecated;
 mod extensions;
 pub mod group_config;
 pub mod groups;

@@ -100,7 +100,6 @@ pub enum Command {
     /// Changes the state of a mirror.
     Mirror(MirrorCommand),
     /// Changes the progress of the topic's table.
-    #[doc(hidden)]
     Table(TableCommand),
 }
 
@@ -290,7 +289,6 @@ impl PartitionState {
     }
 
     /// Returns the partition's progress in the topic's latest table.
-    #[doc(hidden)]
     #[must_use]
     pub fn table(&self) -> Option<&TableProgress> {
         self.table.as_deref()

@@ -1,5 +1,5 @@
 //! The replicated state of Iceberg tables (decision 49). Every build has it, with or without the
-//! feature that writes tables.
+//! ability to write tables.
 
 mod config;
 mod progress;

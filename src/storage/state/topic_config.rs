@@ -14,7 +14,6 @@ pub mod tiering;
 use std::collections::BTreeMap;
 
 use ottla_protocol::batch::BATCH_BYTES_MAX;
-pub(crate) use schema_rules::LOGICAL_VALIDATION;
 pub use schema_rules::{
     SchemaRule, SchemaRules, SubjectStrategy, is_schema_config, schema_context,
     validates_logical_types,
@@ -367,16 +366,6 @@ pub fn find(name: &str) -> Option<&'static Definition> {
         .map(|at| &DEFINITIONS[at])
 }
 
-/// Returns whether a topic config needs cluster version 15.
-pub(crate) fn needs_client_apis(name: &str) -> bool {
-    [
-        DECOMPRESSED_BYTES,
-        tiering::COPY_LAG_BYTES,
-        tiering::COPY_LAG_MS,
-    ]
-    .contains(&name)
-}
-
 /// Returns the definition of the topic config whose default is set by the broker config `name`.
 #[must_use]
 pub fn find_by_broker_name(name: &str) -> Option<&'static Definition> {
@@ -586,7 +575,6 @@ pub struct TopicConfig {
     /// `ottla.durability`.
     pub durability: Durability,
     /// `unclean.leader.election.enable`.
-    #[doc(hidden)]
     pub accepts_loss: bool,
     /// `flush.messages`.
     pub flush_messages: i64,
@@ -605,7 +593,6 @@ pub struct TopicConfig {
     /// `ottla.backup.enable`, which matters only for a compacted topic.
     pub is_backed_up: bool,
     /// `ottla.table.enable`.
-    #[doc(hidden)]
     pub has_table: bool,
     /// The schema validation, or `None` if it is off.
     pub schemas: Option<std::sync::Arc<SchemaRules>>,

@@ -6,7 +6,6 @@ use ottla_admin_client::impact::counted;
 use ottla_broker::repair::{CorruptLog, RepairError, RepairOptions, RepairReport, repair};
 use ottla_cli_common::connect::{Failure, Format, finish};
 use ottla_cli_common::exit::Exit;
-use ottla_cli_common::json::with_deprecated_keys;
 use ottla_cli_common::output::{print_json, print_table, print_text};
 use ottla_cli_common::{notice, value};
 use ottla_log::Hole;
@@ -185,22 +184,16 @@ fn summary(report: &RepairReport) -> String {
 
 fn as_json(report: &RepairReport) -> serde_json::Value {
     let hole = |log: &CorruptLog, (Hole { damage, .. }, kept): &(Hole, Option<String>)| {
-        with_deprecated_keys(
-            json!({"topic": log.topic, "topic_id": log.id.topic.to_string(), "partition": log.id.partition.0,
+        json!({"topic": log.topic, "topic_id": log.id.topic.to_string(), "partition": log.id.partition.0,
                "file": damage.path, "first_byte": damage.position.start, "end_byte": damage.position.end,
                "first_offset": damage.offsets.start.0, "end_offset": damage.offsets.end.0,
                "entries": damage.indexes.end.0 - damage.indexes.start.0, "fault": damage.fault.to_string(),
-               "repaired": log.repaired, "saved_as": kept}),
-            &[("saved_as", "kept_as")],
-        )
+               "repaired": log.repaired, "saved_as": kept})
     };
     let damage: Vec<_> = report
         .damaged
         .iter()
         .flat_map(|log| log.holes.iter().map(move |it| hole(log, it)))
         .collect();
-    with_deprecated_keys(
-        json!({"logs": report.logs, "bytes": report.bytes, "corrupt_ranges": damage, "problems": report.problems, "done": report.done}),
-        &[("corrupt_ranges", "damage")],
-    )
+    json!({"logs": report.logs, "bytes": report.bytes, "corrupt_ranges": damage, "problems": report.problems, "done": report.done})
 }

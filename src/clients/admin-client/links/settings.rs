@@ -38,20 +38,7 @@ pub struct Settings {
     pub tenant: Option<String>,
 }
 
-impl Settings {
-    /// Returns whether a setting is on that requires cluster version 17.
-    #[must_use]
-    pub fn need_source_records(&self) -> bool {
-        [
-            self.sync_group_configs,
-            self.sync_quotas,
-            self.expire_offsets,
-        ]
-        .contains(&Some(true))
-            || self.offset_wait_seconds > Some(0)
-            || self.tenant.is_some()
-    }
-}
+impl Settings {}
 
 /// Regular expressions, each of which must match a whole name.
 pub struct Patterns(Vec<Regex>);

@@ -6,10 +6,6 @@ use ottla_protocol::messages::admin::QueuePartition;
 use ottla_state::queues::Outcome;
 use serde_json::{Value, json};
 
-/// The explanation for a queue that has no [`Accounting`].
-pub const NOT_COUNTED: &str = "accepted and discarded jobs are counted from cluster version 13; \
-                               when all brokers support it, run `ottla cluster upgrade`";
-
 /// The records that a group has finished since its start, its last reset or the upgrade.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Accounting {
@@ -24,26 +20,20 @@ pub struct Accounting {
 }
 
 impl Accounting {
-    /// Sums the outcomes of these partitions. Returns `None` if the cluster does not count them.
-    pub fn of(partitions: &[QueuePartition]) -> Option<Self> {
-        if partitions
-            .iter()
-            .any(|it| it.start_offset >= 0 && it.outcomes.is_empty())
-        {
-            return None;
-        }
+    /// Sums the outcomes of these partitions.
+    pub fn of(partitions: &[QueuePartition]) -> Self {
         let mut sums = BTreeMap::new();
         for it in partitions.iter().flat_map(|it| &it.outcomes) {
             *sums.entry(it.outcome.to_string()).or_insert(0) += it.records;
         }
         sums.retain(|_, records| *records != 0);
         let mut take = |outcome: Outcome| sums.remove(outcome.name()).unwrap_or(0);
-        Some(Self {
+        Self {
             accepted: take(Outcome::Accepted),
             dead_lettered: take(Outcome::DeadLettered),
             skipped: take(Outcome::Skipped),
             discarded_by_cause: sums,
-        })
+        }
     }
 
     /// Returns the number of records that ended without an accept or a dead letter.
@@ -70,12 +60,12 @@ impl Accounting {
         rows
     }
 
-    /// Adds the figures to a JSON object. They are null if they are not counted.
-    pub fn add_to_json(accounting: Option<&Self>, object: &mut Value) {
-        object["accepted"] = json!(accounting.map(|it| it.accepted));
-        object["dead_lettered"] = json!(accounting.map(|it| it.dead_lettered));
-        object["skipped"] = json!(accounting.map(|it| it.skipped));
-        object["discarded"] = json!(accounting.map(Self::discarded));
-        object["discarded_by_cause"] = json!(accounting.map(|it| &it.discarded_by_cause));
+    /// Adds the figures to a JSON object.
+    pub fn add_to_json(&self, object: &mut Value) {
+        object["accepted"] = json!(self.accepted);
+        object["dead_lettered"] = json!(self.dead_lettered);
+        object["skipped"] = json!(self.skipped);
+        object["discarded"] = json!(self.discarded());
+        object["discarded_by_cause"] = json!(self.discarded_by_cause);
     }
 }

@@ -16,7 +16,6 @@ use ottla_state::group_config::{
     ASSIGNMENT_MODE, DEAD_LETTER_TOPIC, GroupConfig, OffsetReset, RETENTION_HOLD,
     STRICT_RECORD_LIMIT,
 };
-use ottla_state::metadata::ClusterVersion;
 use ottla_state::metadata::names::check_name;
 use ottla_state::topic_config::{RETENTION_QUEUES, Values, WAIT_FOR_QUEUES};
 
@@ -28,14 +27,6 @@ use crate::cluster_version::fetch_cluster_versions;
 use crate::configs::config_change;
 use crate::offset_reset::{Target, target_offsets};
 use crate::topics::{create_topic_if_missing, latest_topic_configs, validate_topic};
-
-/// The defaults that need [`ClusterVersion::QUEUE_OUTCOMES`].
-const NEWER_CONFIGS: [&str; 4] = [
-    ASSIGNMENT_MODE,
-    RETENTION_HOLD,
-    STRICT_RECORD_LIMIT,
-    RETENTION_QUEUES,
-];
 
 /// Config names and their values.
 pub type Configs = Vec<(&'static str, &'static str)>;
@@ -135,9 +126,6 @@ pub async fn create_queue(client: &mut Client, new: &NewQueue) -> Result<Created
         defaults.group.push((OFFSET_RESET, "earliest"));
     }
     defaults.group.retain(|(name, _)| !set.contains_key(*name));
-    if version.is_some_and(|it| i64::from(it) < i64::from(ClusterVersion::QUEUE_OUTCOMES.0)) {
-        created.warnings.extend(defaults.remove_newer(new));
-    }
     for (name, value) in defaults.group {
         created.configs.insert(name.to_owned(), value.to_owned());
     }
@@ -189,35 +177,6 @@ impl Defaults {
             defaults.topic = vec![(WAIT_FOR_QUEUES, "true"), (RETENTION_QUEUES, "declared")];
         }
         defaults
-    }
-
-    /// Removes [`NEWER_CONFIGS`], and returns a warning with the commands that set them later.
-    fn remove_newer(&mut self, new: &NewQueue) -> Option<String> {
-        let mut commands = Vec::new();
-        for (command, name, configs) in [
-            ("queue config", &new.group, &mut self.group),
-            ("topic alter", &new.topic, &mut self.topic),
-        ] {
-            let removed = configs.extract_if(.., |(name, _)| NEWER_CONFIGS.contains(name));
-            let flags: Vec<_> = removed
-                .map(|(name, value)| format!("--set {name}={value}"))
-                .collect();
-            if !flags.is_empty() {
-                commands.push(format!(
-                    "`ottla {command} {} {}`",
-                    quoted(name),
-                    flags.join(" ")
-                ));
-            }
-        }
-        (!commands.is_empty()).then(|| {
-            format!(
-                "some defaults need cluster version {} and were left out; when all brokers support \
-                 it, run `ottla cluster upgrade`, then {}",
-                ClusterVersion::QUEUE_OUTCOMES,
-                commands.join(", then ")
-            )
-        })
     }
 }
 

@@ -88,7 +88,7 @@ pub struct TopicSubjects {
 impl TopicSubjects {
     /// Asks the cluster once. A failure finds none, because it must not affect the write.
     pub async fn find(client: &mut Client, topic: &str) -> Self {
-        // The route came with this API. Older brokers would wait for the controller.
+        // Apache Kafka has no registry.
         let connection = client.any().await;
         if !connection.is_ok_and(|it| it.version(ApiKey::OttlaTenant).is_ok()) {
             return Self::default();

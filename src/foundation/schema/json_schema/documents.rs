@@ -84,7 +84,6 @@ pub(super) struct Documents<'a> {
     /// The scope that results from entering a resource in a scope.
     entered: BTreeMap<(usize, usize), usize>,
     bindings: usize,
-    pub(super) has_meta_schema: bool,
 }
 
 /// Identifies a value within the documents.
@@ -231,7 +230,6 @@ impl<'a> Documents<'a> {
         }
         let resource = self.add_resource(json, uri, Draft::V7, Some(uri)).ok()?;
         self.index_schema(json, resource).ok()?;
-        self.has_meta_schema = true;
         Some(resource)
     }
 

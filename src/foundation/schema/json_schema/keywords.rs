@@ -26,12 +26,8 @@ const LOCATION_BYTES_MAX: usize = 200;
 
 type Parsed<T> = Result<T, InvalidSchema>;
 
-/// Returns the nodes of the top-level schema and of all that it refers to, and a feature of
-/// theirs that earlier brokers cannot parse.
-pub(super) fn read(
-    documents: Documents<'_>,
-    strictness: Strictness,
-) -> Parsed<(Vec<Node>, Option<&'static str>)> {
+/// Returns the nodes of the top-level schema and of all that it refers to.
+pub(super) fn read(documents: Documents<'_>, strictness: Strictness) -> Parsed<Vec<Node>> {
     let root = documents.root();
     if !is_schema(root.json) {
         return Err(InvalidSchema(format!(
@@ -65,8 +61,7 @@ pub(super) fn read(
         }
         nodes.push(node);
     }
-    let meta_schema = (reader.documents.has_meta_schema).then_some("a reference to a meta-schema");
-    Ok((nodes, meta_schema.or(reader.patterns.new_feature())))
+    Ok(nodes)
 }
 
 fn too_many_scopes() -> InvalidSchema {

@@ -20,7 +20,6 @@ use super::meter::{BYTES_PER_STEP, Defect, Halt, Meter};
 use crate::json::string_bytes;
 use dfa::Dfa;
 use nfa::Nfa;
-pub(super) use parser::Summary;
 use term::Expression;
 
 /// The maximum size of an expression's automata, in which a counted repetition copies its operand.
@@ -29,7 +28,6 @@ const STATES_MAX: usize = 140_000;
 /// The value of `pattern`, or a key of `patternProperties`.
 pub(super) struct Pattern {
     pub(super) source: String,
-    pub(super) summary: Summary,
     /// An upper bound of the memory once it is compiled. The time to compile is proportional to it.
     pub(super) memory_bytes: usize,
     /// An upper bound of the further memory while it is compiled.
@@ -49,12 +47,11 @@ enum Automaton {
 impl Pattern {
     /// Parses an expression. One whose syntax tree exceeds `bytes_max` has a defect.
     pub(super) fn new(source: &str, bytes_max: usize) -> Self {
-        let (expression, summary) = parser::parse(source, bytes_max);
+        let (expression, tree_bytes) = parser::parse(source, bytes_max);
         let mut pattern = Self {
             source: source.to_owned(),
-            memory_bytes: 2 * size_of::<Self>() + string_bytes(source) + summary.tree_bytes,
+            memory_bytes: 2 * size_of::<Self>() + string_bytes(source) + tree_bytes,
             compiling_bytes: 0,
-            summary,
             expression,
             states: None,
             automata: OnceLock::new(),

@@ -44,14 +44,4 @@ impl<'a> PatternSet<'a> {
             self.patterns.entry(source).or_insert(pattern.into()),
         ))
     }
-
-    /// Returns what earlier brokers refuse in these expressions.
-    pub(super) fn new_feature(&self) -> Option<&'static str> {
-        let mut summaries = self.patterns.values().map(|it| &it.summary);
-        if summaries.clone().map(|it| it.utf8_bytes).sum::<usize>() > BYTES_MAX {
-            return Some("a set of patterns with this many repetitions");
-        }
-        (summaries.any(|it| it.has_legacy_syntax))
-            .then_some("a pattern in JavaScript's legacy syntax")
-    }
 }

@@ -16,7 +16,7 @@ use super::types::Types;
 use crate::common::Strictness;
 
 pub(super) const CONFLUENT_META: &str = "confluent/meta.proto";
-/// The only file that brokers below cluster version 14 lack.
+/// Linked only if nothing else works, because stored schemas were resolved without it.
 pub(super) const LOCALIZED_TEXT: &str = "google/type/localized_text.proto";
 const DESCRIPTOR: &str = "google/protobuf/descriptor.proto";
 

@@ -48,13 +48,13 @@ impl<'a> Dependencies<'a> {
         Ok(Self(files))
     }
 
-    /// Links `main`, whose text is `text`. Also returns whether it needs [`builtin::LOCALIZED_TEXT`].
+    /// Links `main`, whose text is `text`.
     pub fn link(
         &self,
         main: &File,
         text: &str,
         strictness: Strictness,
-    ) -> Result<(Linked, bool), InvalidSchema> {
+    ) -> Result<Linked, InvalidSchema> {
         // Confluent resolves built-in names without an import, and its `field_meta` option is often
         // used that way. The other built-in files are only added if a type is missing.
         let uses_meta = text.contains("confluent") && text.contains("_meta");
@@ -65,10 +65,7 @@ impl<'a> Dependencies<'a> {
                 link(&self.files(main, all, excluded), strictness)
             })
         };
-        match link_without(Some(builtin::LOCALIZED_TEXT)) {
-            Ok(linked) => Ok((linked, false)),
-            Err(_) => Ok((link_without(None)?, true)),
-        }
+        link_without(Some(builtin::LOCALIZED_TEXT)).or_else(|_| link_without(None))
     }
 
     /// Returns `main`, the dependencies, and the built-in files that are imported or in `wanted`.

@@ -21,6 +21,7 @@ fn settled(kind: ArchiveKind) -> (ArchiveState, Facts) {
             ..Manifest::default()
         },
         published: Some(Publication::default()),
+        ledger: Some(Ledger::default()),
         ..ArchiveState::default()
     };
     let facts = Facts {
@@ -139,18 +140,27 @@ fn a_flush_is_confirmed_once() {
 }
 
 #[test]
-fn objects_expire_only_after_a_head_without_them() {
+fn objects_from_before_the_ledger_expire_only_after_a_head_without_them() {
     assert_eq!(tiered(|_, facts| facts.log_start = Offset(10)), None);
     for (skips_deletions, expected) in [(false, Some(Task::Expire)), (true, None)] {
         let task = tiered(|state, facts| {
             state.published.as_mut().unwrap().log_start = 10;
+            state.ledger.as_mut().unwrap().opened_at = 10;
             facts.skips_deletions = skips_deletions;
         });
         assert_eq!(task, expected);
     }
-    assert_eq!(tiered(|state, _| state.searches_due = 1), None);
-    let later = tiered(|state, facts| (state.searches_due, facts.now) = (1, 3_600_000));
-    assert_eq!(later, Some(Task::SearchOrphans));
+}
+
+#[test]
+fn an_archive_that_was_turned_off_without_a_ledger_is_searched_for_orphans() {
+    for (now, expected) in [(0, None), (3_600_000, Some(Task::SearchOrphans))] {
+        let plan = after(ArchiveKind::None, |state, facts| {
+            *state = ArchiveState::default();
+            (state.searches_due, facts.now) = (1, now);
+        });
+        assert_eq!(plan.task, expected);
+    }
 }
 
 #[test]
@@ -195,7 +205,7 @@ fn a_recorded_deletion_waits_for_keep_deleted_even_if_the_clock_is_set_back() {
 #[test]
 fn an_archive_with_a_ledger_never_deletes_by_listing() {
     assert_eq!(
-        tiered(|_, facts| facts.has_ledgers = true),
+        tiered(|state, _| state.ledger = None),
         Some(Task::OpenLedger)
     );
     let task = tiered(|state, facts| {

@@ -204,10 +204,11 @@ fn decrypt_ticket(ticket: &TicketInner, keytab: &Keytab) -> Result<EncTicketPart
 
 fn milliseconds(time: &KerberosTime) -> Result<i64, &'static str> {
     let time = &time.0;
-    let month = time::Month::try_from(time.month()).map_err(|_| MALFORMED)?;
-    let date = time::Date::from_calendar_date(time.year().into(), month, time.day());
-    let moment = date.and_then(|date| date.with_hms(time.hour(), time.minute(), time.second()));
-    Ok(moment.map_err(|_| MALFORMED)?.assume_utc().unix_timestamp() * 1000)
+    let date =
+        chrono::NaiveDate::from_ymd_opt(time.year().into(), time.month().into(), time.day().into());
+    let [hour, minute, second] = [time.hour(), time.minute(), time.second()].map(u32::from);
+    let moment = date.and_then(|date| date.and_hms_opt(hour, minute, second));
+    Ok(moment.ok_or(MALFORMED)?.and_utc().timestamp_millis())
 }
 
 fn check_times(ticket: &EncTicketPartInner, sent: i64, now: i64, skew: i64) -> Result<(), String> {

@@ -5,7 +5,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::admin::WaitingPartition;
 use ottla_protocol::messages::{OttlaAcceptLossRequest, OttlaAcceptLossResponse};
 use ottla_state::access::{Operation, ResourceType};
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
+use ottla_state::metadata::ClusterMetadata;
 
 use super::alter::{self, ApiError, change_failed, denied};
 use crate::call::Call;
@@ -33,11 +33,6 @@ async fn accept_loss(
         .map_err(denied)?;
     call.check_cluster(Operation::Alter).map_err(denied)?;
     let decide = |metadata: &ClusterMetadata| {
-        let needed = ClusterVersion::MISSING_REPLICAS;
-        (metadata
-            .cluster_version()
-            .require(needed, "Waiting for a data directory"))
-        .map_err(|why| (ErrorCode::UNSUPPORTED_VERSION, why))?;
         let mut listed = request.broker_ids.iter().flatten();
         if let Some(id) = listed.find(|it| metadata.broker(BrokerId(**it)).is_none()) {
             let why = format!("Broker ID {id} is not currently registered");

@@ -9,7 +9,7 @@ use ottla_state::access::{
 };
 use ottla_state::access::{ENTRIES_MAX, TENANT_ENTRIES_MAX};
 use ottla_state::metadata::record::encode_entry;
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion, Record};
+use ottla_state::metadata::{ClusterMetadata, Record};
 use ottla_state::tenants::Selection;
 
 use super::alter::{ApiError, change_failed, denied};
@@ -68,11 +68,6 @@ pub(super) async fn commit_access_changes<T>(
     decide: impl Fn(&Access) -> Result<(Vec<AccessChange>, T), ApiError>,
 ) -> Result<T, ApiError> {
     let decide = |controller: &ClusterMetadata| {
-        if controller.cluster_version() < ClusterVersion::SECURITY {
-            let why =
-                "Users, ACLs and quotas need a newer cluster version: run `ottla cluster upgrade`.";
-            return Err((ErrorCode::UNSUPPORTED_VERSION, why.to_owned()));
-        }
         if !call.namespace().is_empty() && controller.tenants().get(call.namespace()).is_none() {
             return Err(invalid("The tenant has been deleted."));
         }

@@ -106,7 +106,6 @@ type Rates = Vec<(Quota, Option<Rate>)>;
 ///
 /// # Errors
 /// Returns why the entity or one of its quotas is invalid.
-#[doc(hidden)]
 pub fn parse_entry(entry: &AlterClientQuotasEntry) -> Result<(Entity, Rates), String> {
     let (entity, mut seen, mut rates) = (entity(&entry.entity)?, BTreeSet::new(), Vec::new());
     for op in &entry.ops {

@@ -14,14 +14,14 @@ use crate::amqp::AmqpApi;
 use crate::call::Call;
 
 pub(super) fn service(call: &Call) -> Result<Arc<dyn AmqpApi>, QueueError> {
-    call.context.amqp.get().and_then(Weak::upgrade).ok_or_else(|| {
-        let why = format!(
-            "Broker {} is starting or stopping, or was built without AMQP. Every broker needs a \
-             package, or a build with `--features amqp`.",
-            call.context.broker
-        );
-        QueueError::new(ErrorCode::BROKER_NOT_AVAILABLE, why)
-    })
+    call.context
+        .amqp
+        .get()
+        .and_then(Weak::upgrade)
+        .ok_or_else(|| {
+            let why = format!("Broker {} is starting or stopping.", call.context.broker);
+            QueueError::new(ErrorCode::BROKER_NOT_AVAILABLE, why)
+        })
 }
 
 /// Handles one OttlaAmqp request.

@@ -62,28 +62,20 @@ pub(super) fn features(level: ClusterVersion, transaction_version: i16) -> [Feat
             name: "share.version",
             lowest: 0,
             highest: 2,
-            now: if level >= ClusterVersion::QUEUES {
-                2
-            } else {
-                0
-            },
+            now: 2,
         },
         // Enables streams groups (KIP-1071).
         Feature {
             name: "streams.version",
             lowest: 0,
             highest: 1,
-            now: (level >= ClusterVersion::CLIENT_APIS).into(),
+            now: 1,
         },
         Feature {
             name: TRANSACTION_FEATURE,
             lowest: 0,
             highest: 2,
-            now: if level >= ClusterVersion::TRANSACTIONS {
-                transaction_version
-            } else {
-                0
-            },
+            now: transaction_version,
         },
     ]
 }

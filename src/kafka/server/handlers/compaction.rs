@@ -1,15 +1,10 @@
-//! Reports and starts compaction for the admin API, and for the pseudo-configs through which 0.1.0
-//! clients do the same.
+//! Reports and starts compaction for the admin API.
 
 use std::sync::Arc;
 
 use ottla_base::ids::{PartitionId, PartitionIndex};
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use ottla_replica::Replica;
-use ottla_state::compaction_status::STATUS;
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
-use ottla_state::topic_config::{ConfigType, Source};
 
 use super::alter::Outcome;
 use crate::context::Context;
@@ -39,22 +34,6 @@ pub(super) fn led_replicas(
         .filter(|it| it.term().is_some() && it.is_compacted())
 }
 
-pub(super) fn describe(
-    context: &Context,
-    topic: &str,
-) -> impl Iterator<Item = DescribeConfigsResourceResult> {
-    led_replicas(context, topic).map(|replica| DescribeConfigsResourceResult {
-        name: format!("{STATUS}.{}", replica.id().partition).into(),
-        value: serde_json::to_string(&replica.compaction_status())
-            .ok()
-            .map(Into::into),
-        read_only: true,
-        config_source: Source::Default.code(),
-        config_type: ConfigType::String.code(),
-        ..Default::default()
-    })
-}
-
 pub(super) fn request_compaction(context: &Context, topic: &str, validate_only: bool) -> Outcome {
     let unknown = || {
         (
@@ -67,9 +46,6 @@ pub(super) fn request_compaction(context: &Context, topic: &str, validate_only: 
         "This topic needs no compaction: its coordinators store the latest values in checkpoints."
     } else if replicas.iter().any(|replica| !replica.config().compact) {
         "The topic's cleanup.policy does not include compact."
-    } else if context.controller.read(ClusterMetadata::cluster_version) < ClusterVersion::COMPACTION
-    {
-        "The cluster version is too low for compaction: run `ottla cluster upgrade`."
     } else {
         replicas
             .iter()

@@ -19,7 +19,7 @@ use ottla_security::audit::Event;
 use ottla_security::delegation::{TokenIssuer, digest_of};
 use ottla_state::access::{Operation, ResourceType};
 use ottla_state::clients::{ClientChange, DelegationToken};
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion, Record};
+use ottla_state::metadata::{ClusterMetadata, Record};
 use ottla_state::tenants::Selection;
 use tokio::time::Instant;
 
@@ -61,11 +61,7 @@ fn issuer(call: &Call) -> Result<&TokenIssuer, ErrorCode> {
             "delegation_tokens.secret is not set".to_owned(),
         )
     };
-    let issuer = context.security.tokens.as_ref().ok_or_else(disabled)?;
-    let version = context.controller.read(ClusterMetadata::cluster_version);
-    let enabled = version.require(ClusterVersion::CLIENT_APIS, "A delegation token");
-    enabled.map_err(|why| refuse(call, ErrorCode::UNSUPPORTED_VERSION, why))?;
-    Ok(issuer)
+    context.security.tokens.as_ref().ok_or_else(disabled)
 }
 
 /// Returns whether a client may renew, expire and describe a token without an ACL. A Kerberos

@@ -14,7 +14,6 @@ use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use ottla_protocol::value::Text;
 use ottla_state::access::Operation;
 use ottla_state::broker_config::{self, DynamicConfigs};
-use ottla_state::compaction_status;
 use ottla_state::metadata::configs::DRAIN;
 use ottla_state::metadata::names::check_stored_name;
 use ottla_state::topic_config::{
@@ -28,7 +27,7 @@ use super::alter::{
 use super::config_entry::{IncludeOptions, default_synonym, entry_of, synonym};
 use super::derived_configs::{self, DerivedConfig};
 use super::tenant_configs;
-use super::{broker_loggers, compaction, group_configs, report, subscription_configs};
+use super::{broker_loggers, group_configs, subscription_configs};
 use crate::call::Call;
 use crate::configs::{BrokerConfig, DEFAULT_REPLICATION, default_replication_factor};
 use crate::context::Context;
@@ -110,19 +109,6 @@ fn result(
     if let Some(keys) = resource.configuration_keys.filter(|keys| !keys.is_empty()) {
         let keys: BTreeSet<_> = keys.into_iter().collect();
         configs.retain(|config| keys.contains(&config.name));
-        if resource.resource_type == TOPIC
-            && !error_code.is_error()
-            && keys.contains(&Text::from(compaction_status::STATUS))
-        {
-            configs.extend(compaction::describe(&call.context, &resource.resource_name));
-        }
-        // Return reports only for the canonical broker id. Otherwise one request could get
-        // thousands of reports by adding leading zeros to the id.
-        let is_this_broker = resource.resource_type == BROKER
-            && *resource.resource_name == call.context.broker.0.to_string();
-        if is_this_broker && !error_code.is_error() && call.namespace().is_empty() {
-            configs.extend(report::describe(&call.context, &keys));
-        }
     }
 
     DescribeConfigsResult {

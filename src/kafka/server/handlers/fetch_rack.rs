@@ -15,7 +15,6 @@ use ottla_protocol::messages::fetch::PartitionData;
 use ottla_raft::node::FollowerVersion;
 use ottla_replica::watermarks::Watermarks;
 use ottla_replica::{FollowerState, Replica};
-use ottla_state::metadata::ClusterVersion;
 use ottla_state::metadata::names::is_internal;
 use tokio::time::Instant;
 
@@ -220,8 +219,7 @@ fn may_use_followers(context: &Context, replica: &Replica) -> bool {
     !replica.is_restoring()
         && context.controller.read(|controller| {
             let topic = controller.topic_by_id(replica.id().topic);
-            controller.cluster_version() >= ClusterVersion::STORAGE
-                && topic.is_some_and(|topic| !is_internal(&topic.name))
+            topic.is_some_and(|topic| !is_internal(&topic.name))
         })
 }
 

@@ -92,8 +92,6 @@ pub(super) async fn alter(
 ) -> Outcome {
     check_group(call, Operation::AlterConfigs, group)?;
     let controller = &call.context.controller;
-    let enabled = controller.read(ClusterMetadata::check_queues_enabled);
-    enabled.map_err(|why| (ErrorCode::UNSUPPORTED_VERSION, why))?;
 
     let apply = |present: &Values| {
         apply_changes(

@@ -1,22 +1,18 @@
 //! IncrementalAlterConfigs: sets, deletes, appends to or subtracts from single entries of a
 //! configuration (KIP-339).
 
-use ottla_base::ids::BrokerId;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::extension::ENFORCE;
 use ottla_protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig,
 };
 use ottla_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
-use ottla_state::access::Operation;
-use ottla_state::compaction_status::COMPACT;
 use ottla_state::metadata::ClusterMetadata;
-use ottla_state::metadata::configs::{ConfigOp, DECLARE_LOST, parse_throttle_rate};
+use ottla_state::metadata::configs::{ConfigOp, parse_throttle_rate};
 
 use super::alter::{
     self, ApiError, BROKER, BROKER_LOGGER, CLIENT_METRICS, Confirm, GROUP, Outcome, TOPIC,
 };
-use super::compaction::request_compaction;
 use super::{broker_loggers, enforce, group_configs, subscription_configs};
 use crate::call::Call;
 use crate::throttle::rate;
@@ -96,11 +92,6 @@ async fn commit(call: &Call, resource: AlterConfigsResource, validate_only: bool
             }
         };
     }
-    if resource_type == BROKER && names.contains(&DECLARE_LOST) {
-        alter::check_configs(call, Operation::AlterConfigs, resource_type, name)?;
-        alter::check_configs(call, Operation::Alter, resource_type, name)?;
-        return declare_broker_lost(call, &resource, validate_only).await;
-    }
 
     // A tenant has its own switch, but none of the other broker configs.
     if call.namespace().is_empty() || (resource_type, name, &names[..]) != (BROKER, "", &[ENFORCE])
@@ -123,17 +114,6 @@ async fn commit(call: &Call, resource: AlterConfigsResource, validate_only: bool
             _ => Err((
                 ErrorCode::INVALID_REQUEST,
                 format!("{ENFORCE} must be set cluster-wide, without any other config."),
-            )),
-        };
-    }
-    if resource_type != BROKER && names.contains(&COMPACT) {
-        return match &resource.configs[..] {
-            [one] if one.config_operation == SET && one.value.as_deref() == Some("now") => {
-                request_compaction(&call.context, name, validate_only)
-            }
-            _ => Err((
-                ErrorCode::INVALID_REQUEST,
-                format!("{COMPACT} must be set to now, without any other config."),
             )),
         };
     }
@@ -175,28 +155,6 @@ fn parse_rate_change(config: &AlterableConfig) -> Result<(&'static str, Option<u
             format!("{name} is not a list: it can only be set or deleted."),
         )),
     }
-}
-
-/// Handles the pseudo-config through which 0.1.0 clients declare a broker lost.
-async fn declare_broker_lost(
-    call: &Call,
-    resource: &AlterConfigsResource,
-    validate_only: bool,
-) -> Outcome {
-    let is_meant = |config: &AlterableConfig| {
-        config.config_operation == SET && config.value.as_deref() == Some("true")
-    };
-    let broker = match (&resource.configs[..], resource.resource_name.parse()) {
-        ([config], Ok(id)) if is_meant(config) => BrokerId(id),
-        _ => {
-            let why = format!(
-                "{DECLARE_LOST} must be set to true on one broker, without any other config."
-            );
-            return Err((ErrorCode::INVALID_REQUEST, why));
-        }
-    };
-
-    super::admin::declare_lost(call, broker, validate_only).await
 }
 
 fn operation(config: &AlterableConfig) -> Result<(String, ConfigOp), ApiError> {

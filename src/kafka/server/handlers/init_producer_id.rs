@@ -11,7 +11,6 @@ use ottla_state::metadata::CoordinatorKind;
 use ottla_state::tenants::Limit;
 use ottla_state::transactions::{Request, TxnResponse};
 
-use super::coordinator_topics::has_transactions;
 use crate::call::Call;
 use crate::error;
 use crate::tenant_usage;
@@ -65,7 +64,7 @@ async fn transactional(
     id: &Text,
     request: &InitProducerIdRequest,
 ) -> Result<ProducerIdentity, ErrorCode> {
-    if local(id).is_empty() || !has_transactions(call).await {
+    if local(id).is_empty() {
         return Err(ErrorCode::INVALID_REQUEST);
     }
     let timeout_ms = request.transaction_timeout_ms;

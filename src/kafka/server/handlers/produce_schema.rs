@@ -13,7 +13,6 @@ use ottla_protocol::value::Text;
 use ottla_schema::Schema;
 use ottla_schema::framing::{Framed, KEY_HEADER, SchemaRef, VALUE_HEADER};
 use ottla_schema_budget::Reservation;
-use ottla_state::metadata::ClusterVersion;
 use ottla_state::schemas::names::qualify;
 use ottla_state::schemas::{Guid, SchemaStore, StoredSchema};
 use ottla_state::topic_config::{
@@ -68,15 +67,8 @@ pub(super) async fn validate(
     caught_up: &OnceCell<bool>,
 ) -> Result<(), BatchRejection> {
     let (topic, checks_logical_types) = context.controller.read(|it| {
-        // Below that version, other leaders would not check them, and a topic could not opt out.
-        let is_enabled = it.cluster_version() >= ClusterVersion::SCHEMA_EXTENSIONS;
         it.topic_by_id(topic_id)
-            .map(|it| {
-                (
-                    it.name.clone(),
-                    is_enabled && validates_logical_types(&it.configs),
-                )
-            })
+            .map(|it| (it.name.clone(), validates_logical_types(&it.configs)))
             .unwrap_or_default()
     });
     let codec = batch.header.compression()?;

@@ -15,7 +15,6 @@ use ottla_state::transaction_state::{Admission, TransactionalProducer};
 use ottla_state::transactions::{AddPartitions, Partitions};
 use tokio::time::Instant;
 
-use super::coordinator_topics::has_transactions;
 use super::produce_check::failed;
 use crate::call::Call;
 use crate::error;
@@ -62,14 +61,6 @@ impl TransactionVerification {
             began: Some(Instant::now()),
             partitions: BTreeMap::new(),
         };
-        if !has_transactions(call).await {
-            this.partitions.extend(
-                batches
-                    .iter()
-                    .map(|(id, _)| (*id, Err(ErrorCode::INVALID_TXN_STATE))),
-            );
-            return this;
-        }
 
         let (context, is_v2) = (&call.context, call.version() >= V2_FROM);
         let verifies = is_v2

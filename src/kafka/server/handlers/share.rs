@@ -15,20 +15,10 @@ use ottla_coordinator::GroupRound;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_queue::QueueError;
 use ottla_state::groups::consumer::GroupError;
-use ottla_state::metadata::ClusterMetadata;
 use ottla_state::metadata::queues::GROUP_ID_BYTES_MAX;
 
 use super::alter;
 use crate::call::Call;
-
-/// Checks that the cluster version supports share groups.
-fn check_enabled(call: &Call) -> Result<(), QueueError> {
-    let checked = call
-        .context
-        .controller
-        .read(ClusterMetadata::check_queues_enabled);
-    checked.map_err(|why| QueueError::new(ErrorCode::UNSUPPORTED_VERSION, why))
-}
 
 /// Checks that a share group with this ID can exist.
 fn check_group_id(group: &str, code: ErrorCode) -> Result<(), QueueError> {

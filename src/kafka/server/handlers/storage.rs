@@ -71,16 +71,12 @@ fn describe(call: &Call) -> Outcome {
     });
     let (keep_deleted_ms, cluster_partitions) = call.context.controller.read(|it| {
         let history = it.storage().history();
-        (
-            history.keep_deleted_ms,
-            it.has_restore_points()
-                .then_some(history.archived_partitions),
-        )
+        (history.keep_deleted_ms, history.archived_partitions)
     });
     Ok(OttlaStorageResponse {
         restorable_ms: status.restorable.unwrap_or(-1),
         keep_deleted_ms: keep_deleted_ms.map_or(-1, signed),
-        cluster_partitions: cluster_partitions.map_or(-1, signed),
+        cluster_partitions: signed(cluster_partitions),
         published_partitions: signed(status.published_partitions),
         has_metadata: status.has_metadata,
         unknown_objects: signed(status.unknown_objects),

@@ -15,7 +15,6 @@ use ottla_protocol::messages::{
 use ottla_protocol::value::Text;
 use ottla_state::access::{Operation, ResourceType};
 use ottla_state::groups::streams::Heartbeat;
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 
 use super::group;
 use crate::call::Call;
@@ -28,12 +27,6 @@ const DESCRIPTION_NOT_STORED: i8 = 1;
 type StreamsError = (ErrorCode, Option<Text>);
 
 fn check(call: &Call, operation: Operation, group: &str) -> Result<(), StreamsError> {
-    let version = call
-        .context
-        .controller
-        .read(ClusterMetadata::cluster_version);
-    let enabled = version.require(ClusterVersion::CLIENT_APIS, "group.protocol=streams");
-    enabled.map_err(|why| (ErrorCode::UNSUPPORTED_VERSION, Some(why.into())))?;
     call.check_group(operation, group)
         .map_err(|code| (code, None))
 }

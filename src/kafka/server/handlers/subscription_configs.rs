@@ -1,13 +1,12 @@
 //! Describes and alters client metrics subscriptions (resource type CLIENT_METRICS).
 
-use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use ottla_state::access::Operation;
 use ottla_state::clients::{
     ClientChange, SUBSCRIPTION_CONFIGS, SUBSCRIPTIONS_MAX, Subscription, SubscriptionConfigs,
 };
 use ottla_state::metadata::configs::{ConfigOp, apply_changes};
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion, Record};
+use ottla_state::metadata::{ClusterMetadata, Record};
 use ottla_state::topic_config::{Definition, Values};
 
 use super::access::{check_name, invalid, too_many};
@@ -62,10 +61,6 @@ pub(super) async fn alter(
 ) -> Outcome {
     check(call, Operation::AlterConfigs, name)?;
     let decide = |controller: &ClusterMetadata| {
-        let enabled = controller
-            .cluster_version()
-            .require(ClusterVersion::CLIENT_APIS, "A client metrics subscription");
-        enabled.map_err(|why| (ErrorCode::UNSUPPORTED_VERSION, why))?;
         let present = values(controller, name);
         let base = if replaces {
             Values::new()

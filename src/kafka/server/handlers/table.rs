@@ -39,7 +39,7 @@ async fn run(call: &Call, request: &OttlaTableRequest) -> Result<Vec<u8>, ApiErr
     let tables = call.context.tables.get().and_then(|it| it.upgrade());
     let tables = tables.ok_or_else(|| {
         let why =
-            "This broker cannot write tables. Run a package, or a build with `--features tables`.";
+            "This broker is starting or stopping, or runs inside a test, and cannot write tables.";
         (ErrorCode::POLICY_VIOLATION, why.to_owned())
     })?;
     if operation == Some(Operation::Delete) && !request.validate_only {

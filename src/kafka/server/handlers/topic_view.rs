@@ -194,8 +194,7 @@ fn last_epoch(
     let keeps_terms = context.controller.read(|controller| {
         holders.retain(|it| !controller.is_lost(*it));
         // A replica whose directory is replaced restarts in a higher term, and is missing until then.
-        controller.keeps_missing_replicas()
-            && !holders.iter().any(|it| controller.is_missing(id, *it))
+        !holders.iter().any(|it| controller.is_missing(id, *it))
     });
     match (last_led_term(context, id), &holders[..]) {
         (Some(term), [_, _, ..]) => term.epoch(),

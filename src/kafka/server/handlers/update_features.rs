@@ -81,9 +81,6 @@ fn check(known: &[Feature], update: &FeatureUpdateKey) -> Result<Option<ClusterV
             "This version of Ottla supports {name} up to {}.",
             feature.highest
         )),
-        _ if name == TRANSACTION_FEATURE && now == 0 => {
-            Err(format!("To enable {name}, run `ottla cluster upgrade`."))
-        }
         _ if name == TRANSACTION_FEATURE => Err(format!(
             "{name} is {now}, as set by cluster.transaction_version."
         )),

@@ -20,15 +20,6 @@ const BROADCAST_INTERVAL_MIN: Duration = Duration::from_millis(50);
 const BROADCAST_INTERVAL_PER_CONTACT: Duration = Duration::from_millis(1);
 
 impl Liveness {
-    /// Switches to the heartbeats of cluster version 6.
-    pub(crate) fn use_incremental_heartbeats(&mut self) {
-        self.are_contacts_outdated |= !std::mem::replace(&mut self.is_incremental, true);
-    }
-
-    pub(crate) const fn is_incremental(&self) -> bool {
-        self.is_incremental
-    }
-
     /// Starts to grant the long promises of slow heartbeats. The caller must ensure that the next
     /// process calls [`Liveness::inherit_long_promises`].
     pub(crate) fn grant_long_promises(&mut self) {
@@ -51,7 +42,7 @@ impl Liveness {
 
     /// Returns whether the cluster is too large for heartbeats between all brokers.
     pub(crate) const fn is_sparse(&self) -> bool {
-        self.is_incremental && self.peer_count >= FULL_MESH_BROKERS_MAX
+        self.peer_count >= FULL_MESH_BROKERS_MAX
     }
 
     /// Adds the peers that are needed to the contacts, if they may have changed.

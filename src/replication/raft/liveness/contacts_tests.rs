@@ -71,7 +71,6 @@ impl Ring {
         let count = self.sent.len();
         self.boots += 1;
         let mut new = Liveness::new(id(broker), self.boots, self.now).with_flaws(self.flaws);
-        new.use_incremental_heartbeats();
         new.grant_long_promises();
         new.inherit_long_promises();
         (0..count).for_each(|other| new.add_peer(id(other), self.now));
@@ -126,7 +125,7 @@ impl Ring {
     fn send(&mut self, from: usize, to: usize) {
         let heartbeat = self.brokers[from].heartbeat(id(to), self.now);
         self.sent[from] += 1;
-        let directory = heartbeat.extension.iter().flat_map(|it| &it.directory);
+        let directory = heartbeat.extension.directory.iter();
         let relayed = directory
             .flat_map(|it| &it.brokers)
             .flat_map(|it| &it.claims);

@@ -43,8 +43,6 @@ pub struct Liveness {
     pub(super) last_tick: Duration,
     /// No peer is suspected before this time.
     pub(super) patient_until: Duration,
-    pub(super) is_incremental: bool,
-    pub(super) uses_health: bool,
     pub(super) timing: Timing,
     pub(super) health: BrokerHealth,
     pub(super) assessment: Assessment,
@@ -94,8 +92,6 @@ impl Liveness {
             leases: Leases::new(me, now),
             last_tick: now,
             patient_until: now,
-            is_incremental: false,
-            uses_health: false,
             timing: Timing::default(),
             health: BrokerHealth::default(),
             assessment: Assessment::default(),
@@ -520,12 +516,6 @@ impl Liveness {
 
     pub(crate) const fn has_peers(&self) -> bool {
         self.peer_count > 0
-    }
-
-    /// Returns the number of groups that this broker claims.
-    #[must_use]
-    pub fn claims_count(&self) -> usize {
-        self.leases.claims().count()
     }
 
     /// Returns whether this broker claims a group.

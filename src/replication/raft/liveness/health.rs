@@ -38,7 +38,6 @@ impl BrokerHealth {
     }
 
     /// Returns whether the broker's replicas can store and acknowledge a write, if it is reachable.
-    #[doc(hidden)]
     #[must_use]
     pub const fn can_write(self) -> bool {
         !self.is_degraded() && !self.is_disk_full

@@ -7,13 +7,12 @@ use ottla_base::flaws::Flaw;
 use ottla_base::ids::{BrokerId, PartitionId};
 
 use super::detector::Liveness;
-use super::health::BrokerHealth;
 use super::leases::{Stand, Support};
 use super::messages::{
     AcceptedDelta, Ack, Beat, ClaimsDelta, Heartbeat, HeartbeatExtension, HeartbeatResponse,
     Reached, ResponseExtension,
 };
-use super::timing::{Pace, Timing};
+use super::timing::Pace;
 
 /// A peer that is not responding gets no more changes than this. It is asked for its version first.
 const UNSOLICITED_CHANGES_MAX: u64 = 256;
@@ -33,25 +32,21 @@ impl Liveness {
         let support = self.leases.support(to).unwrap_or(&unknown);
         let is_responding = self.leases.is_responding(to, now);
         let delta = self.claims_delta(support.claims_version, is_responding);
-        let (refusals, accepted_version) = (support.refusals, support.accepted_version);
+        let accepted_version = support.accepted_version;
         let wants_heartbeats = peer.is_some_and(|peer| peer.reachability.is_needed());
 
         let is_link_poor = peer.is_some_and(|it| it.link.is_poor());
         let wants_claims = is_link_poor && self.only_responds(to, now);
-        let extension = self.is_incremental.then(|| HeartbeatExtension {
+        let extension = HeartbeatExtension {
             pace,
             wants_heartbeats,
             accepted_version,
-            health: if self.uses_health {
-                self.health
-            } else {
-                BrokerHealth::default()
-            },
+            health: self.health,
             is_link_poor,
             wants_claims,
             timing: self.timing,
             directory: is_responding.then(|| self.directory_update(to)).flatten(),
-        });
+        };
         let base = Beat {
             boot: self.boot,
             sent: now,
@@ -59,7 +54,6 @@ impl Liveness {
             version: delta.version,
             claimed: delta.claimed,
             withdrawn: delta.withdrawn,
-            refusals,
             relays: self.relays(to, now),
             behind: delta.behind,
         };
@@ -80,17 +74,7 @@ impl Liveness {
         }
 
         let lagging = |group: &PartitionId| Some((*group, self.lagging.get(group)?.clone()));
-        delta.behind = if self.is_incremental {
-            delta
-                .claimed
-                .iter()
-                .filter_map(|(it, _)| lagging(it))
-                .collect()
-        } else if is_responding {
-            self.lagging.keys().filter_map(lagging).collect()
-        } else {
-            Vec::new()
-        };
+        delta.behind = (delta.claimed.iter().filter_map(|(it, _)| lagging(it))).collect();
         delta
     }
 
@@ -109,43 +93,28 @@ impl Liveness {
         if peer.is_removed() || !peer.is_next(&base) {
             return None;
         }
-        let asked = extension.as_ref().map_or(Pace::Fast, |it| it.pace);
-        let wants_heartbeats = extension.as_ref().is_none_or(|it| it.wants_heartbeats);
-        self.record_arrival(from, &base, (asked, wants_heartbeats), now);
+        let asked = extension.pace;
+        self.record_arrival(from, &base, (asked, extension.wants_heartbeats), now);
 
-        let timing = extension
-            .as_ref()
-            .map_or(Timing::default(), |it| it.timing.min(self.timing));
-        if let Some(extension) = extension.as_ref().filter(|_| self.uses_health) {
-            self.set_peer_health(from, extension.health);
-            self.peers.get_mut(&from)?.link.is_poor_for_peer = extension.is_link_poor;
-        }
+        let timing = extension.timing.min(self.timing);
+        self.set_peer_health(from, extension.health);
+        self.peers.get_mut(&from)?.link.is_poor_for_peer = extension.is_link_poor;
         for relay in base.relays {
             self.learn_relay(relay, now);
         }
-        let mut delta = ClaimsDelta {
+        let delta = ClaimsDelta {
             since: base.since,
             version: base.version,
             claimed: base.claimed,
             withdrawn: base.withdrawn,
             behind: base.behind,
         };
-        let all_behind = extension.is_none().then(|| take(&mut delta.behind));
         self.apply_claims(from, delta);
         self.check_claims(from, vote_of);
 
         let granted = self.leases.promise(from, asked, timing, now);
-        let peer = self.peers.get_mut(&from)?;
-        let version = peer.claims.version();
-        let (refusals, refused) = match all_behind {
-            Some(behind) => {
-                peer.behind = behind.into_iter().collect();
-                peer.refusals(self.leases.promises().accepted(from), base.refusals)
-            }
-            None => (0, None),
-        };
-
-        let extension = extension.map(|extension| ResponseExtension {
+        let version = self.peers.get(&from)?.claims.version();
+        let extension = ResponseExtension {
             pace: granted,
             timing,
             claims: extension
@@ -156,13 +125,11 @@ impl Liveness {
             directory: extension
                 .directory
                 .and_then(|it| self.apply_directory(from, it, now)),
-        });
+        };
         let base = Ack {
             to: base.boot,
             sent: base.sent,
             version,
-            refusals,
-            refused,
             unheard: self.unreachable_neighbors(),
             by: Some((self.me, self.boot)),
         };
@@ -257,13 +224,10 @@ impl Liveness {
         self.replace_expired_lease_deadline(now);
 
         let (sent, unheard) = (response.base.sent, take(&mut response.base.unheard));
-        if let Some(relay) = response.extension.as_mut().and_then(|it| it.claims.take()) {
+        if let Some(relay) = response.extension.claims.take() {
             self.learn_relay(relay, now);
         }
-        let directory = response
-            .extension
-            .as_mut()
-            .and_then(|it| it.directory.take());
+        let directory = response.extension.directory.take();
         let was_responding = self.leases.is_responding(from, now);
         let known = self.leases.support(from).map_or(0, |it| it.claims_version);
         let Some(change) = self.leases.acknowledge(from, response, now) else {

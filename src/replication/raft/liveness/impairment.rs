@@ -17,11 +17,6 @@ const BLAMED_AFTER: Duration = Duration::from_millis(400);
 const STRANDED_AFTER: Duration = Duration::from_secs(2);
 
 impl Liveness {
-    /// Starts to exchange and act on the brokers' health. Requires cluster version 12.
-    pub(crate) const fn use_health(&mut self) {
-        self.uses_health = true;
-    }
-
     /// Returns this broker's health, or the last report of a reachable peer.
     pub(crate) fn health(&self, broker: BrokerId) -> BrokerHealth {
         if broker == self.me {
@@ -111,7 +106,7 @@ impl Liveness {
     /// Asks for a probe, because a large message to a peer may be stuck.
     pub(crate) fn request_probe(&mut self, broker: BrokerId) {
         if let Some(peer) = self.peers.get_mut(&broker).filter(|it| it.is_direct()) {
-            peer.link.wants_probe = self.uses_health && !self.flaws.has(Flaw::LinksNotProbed);
+            peer.link.wants_probe = !self.flaws.has(Flaw::LinksNotProbed);
         }
     }
 
@@ -139,7 +134,7 @@ impl Liveness {
                 && self.is_reported_alive(*broker, now)
                 && !self.health(*broker).is_degraded()
         };
-        self.uses_health && !self.health.is_degraded() && self.contacts.iter().any(is_cut_off)
+        !self.health.is_degraded() && self.contacts.iter().any(is_cut_off)
     }
 
     /// Starts a probe of the link to a peer if one is due, and returns its timeout.
@@ -198,15 +193,10 @@ impl Liveness {
     ) -> Vec<(BrokerId, Assessment, Assessment)> {
         self.record_disk(io, step);
 
-        if self.uses_health {
-            self.assess_links(step, now);
-        }
+        self.assess_links(step, now);
 
-        let (contacts, mut changes) = (
-            self.contacts.iter().filter(|_| self.uses_health),
-            Vec::new(),
-        );
-        for broker in contacts.copied().chain([self.me]) {
+        let mut changes = Vec::new();
+        for broker in self.contacts.iter().copied().chain([self.me]) {
             let peer = self.peers.get(&broker);
             let after = Assessment {
                 cause: self.health(broker).cause(),

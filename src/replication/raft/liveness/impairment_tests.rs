@@ -26,8 +26,6 @@ impl Trio {
         let boot = |at: usize| {
             let mut new = Liveness::new(IDS[at], 1, Duration::ZERO);
             new.set_timing(Timing::new(ms(timeouts_ms[at])), Timing::default());
-            new.use_incremental_heartbeats();
-            new.use_health();
             IDS.into_iter()
                 .for_each(|it| new.add_peer(it, Duration::ZERO));
             new.open(group(0), vec![IDS.into()], IDS.to_vec(), None);

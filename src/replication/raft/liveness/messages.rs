@@ -10,7 +10,7 @@ use super::timing::{Pace, Timing};
 /// Groups that have lagging voters, each with the brokers of those voters.
 pub type Lagging = Vec<(PartitionId, Vec<BrokerId>)>;
 
-/// The part of a heartbeat that all cluster versions have.
+/// The part of a heartbeat that carries the sender's claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Beat {
     /// The sender's boot id, which changes each time it starts.
@@ -26,16 +26,13 @@ pub struct Beat {
     pub claimed: Vec<(PartitionId, Term)>,
     /// Groups that the sender no longer leads.
     pub withdrawn: Vec<PartitionId>,
-    /// The digest of the claims that the receiver refused in its last response.
-    pub refusals: u64,
     /// The claims of brokers that the receiver cannot reach.
     pub relays: Vec<Relay>,
-    /// The sender's groups that have lagging voters. From cluster version 6 on, this only covers
-    /// the groups in `claimed`.
+    /// The groups in `claimed` that have lagging voters.
     pub behind: Lagging,
 }
 
-/// The part of a heartbeat response that all cluster versions have.
+/// The part of a heartbeat response that acknowledges claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ack {
     /// The boot id of the heartbeat's sender.
@@ -44,10 +41,6 @@ pub struct Ack {
     pub sent: Duration,
     /// The version of the sender's claims that the responder has.
     pub version: u64,
-    /// The digest of the claims that the responder refuses. Unused from cluster version 6 on.
-    pub refusals: u64,
-    /// The refused claims, unless the heartbeat had the same digest.
-    pub refused: Option<Vec<PartitionId>>,
     /// Brokers that the responder cannot reach.
     pub unheard: Vec<BrokerId>,
     /// The responder and its boot id.
@@ -76,8 +69,7 @@ pub struct Reached {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Heartbeat {
     pub(crate) base: Beat,
-    /// Present from cluster version 6 on.
-    pub(crate) extension: Option<HeartbeatExtension>,
+    pub(crate) extension: HeartbeatExtension,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,7 +81,6 @@ pub(crate) struct HeartbeatExtension {
     /// The version of the receiver's accepted claims that the sender has.
     pub(crate) accepted_version: u64,
     pub(crate) directory: Option<DirectoryUpdate>,
-    /// The remaining fields have their defaults below cluster version 12.
     pub(crate) health: BrokerHealth,
     pub(crate) is_link_poor: bool,
     /// Whether the response should have the receiver's claims, because its heartbeats do not arrive.
@@ -102,8 +93,7 @@ pub(crate) struct HeartbeatExtension {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HeartbeatResponse {
     pub(crate) base: Ack,
-    /// Present if the heartbeat had an extension.
-    pub(crate) extension: Option<ResponseExtension>,
+    pub(crate) extension: ResponseExtension,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

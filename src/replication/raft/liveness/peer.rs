@@ -60,8 +60,6 @@ pub(super) struct Peer {
     pub(super) behind: BTreeMap<PartitionId, Vec<BrokerId>>,
     /// The claims to compare with the local replicas before the next response.
     pub(super) unchecked: BTreeSet<PartitionId>,
-    /// The digest of the refused claims, and the versions of the claims and the accepted ones that it is for.
-    refusals: Option<((u64, u64), u64)>,
 
     /// The brokers that it cannot reach, and when their claims were last relayed to it.
     pub(super) unheard: Vec<BrokerId>,
@@ -187,29 +185,6 @@ impl Peer {
         }
     }
 
-    /// For cluster versions below 6, returns the digest of the refused claims, and those claims
-    /// unless the digest is `known`.
-    pub(super) fn refusals(
-        &mut self,
-        accepted: &ChangeLog<()>,
-        known: u64,
-    ) -> (u64, Option<Vec<PartitionId>>) {
-        let versions = (self.claims.version(), accepted.version());
-        let (claims, accepted) = (self.claims.entries(), accepted.entries());
-        let refused = || -> Vec<PartitionId> {
-            if claims.len() == accepted.len() {
-                return Vec::new();
-            }
-            let all = claims.keys().copied();
-            all.filter(|id| !accepted.contains_key(id)).collect()
-        };
-        let cached = self.refusals.filter(|(at, _)| *at == versions);
-        let (_, digest) = *self
-            .refusals
-            .insert(cached.unwrap_or_else(|| (versions, digest(&refused()))));
-        (digest, (digest != known).then(refused))
-    }
-
     pub(super) fn state(&self) -> PeerState {
         self.reachability.state()
     }
@@ -244,16 +219,4 @@ impl Peer {
     pub(super) fn is_impaired(&self) -> bool {
         self.has_poor_link() || (self.is_direct() && self.health.is_disk_stalled)
     }
-}
-
-/// Returns the FNV-1a digest of a list of groups, or 0 for an empty list.
-fn digest(groups: &[PartitionId]) -> u64 {
-    const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
-    const PRIME: u64 = 0x0000_0100_0000_01b3;
-    let bytes = groups.iter().flat_map(|group| {
-        let index = group.partition.0.to_be_bytes();
-        group.topic.0.into_iter().chain(index)
-    });
-    let step = |digest: u64, byte| (digest ^ u64::from(byte)).wrapping_mul(PRIME);
-    bytes.fold(if groups.is_empty() { 0 } else { OFFSET }, step)
 }

@@ -22,6 +22,34 @@ pub(super) fn group(number: i32) -> PartitionId {
 /// The vote state of a replica that has not voted yet.
 pub(super) const NOT_VOTED: Option<Stand> = Some((Term(0), BrokerId(0)));
 
+/// Returns a response to the process `to` from a peer that has the claims of `version`.
+pub(crate) fn response(
+    to: u64,
+    sent: Duration,
+    version: u64,
+    accepted: Vec<PartitionId>,
+) -> HeartbeatResponse {
+    HeartbeatResponse {
+        base: Ack {
+            to,
+            sent,
+            version,
+            unheard: Vec::new(),
+            by: None,
+        },
+        extension: ResponseExtension {
+            pace: Pace::Fast,
+            accepted: AcceptedDelta {
+                added: accepted,
+                ..AcceptedDelta::default()
+            },
+            directory: None,
+            timing: Timing::default(),
+            claims: None,
+        },
+    }
+}
+
 /// Brokers 1 to 3, at indexes 0 to 2. Each has a replica of every group that `open` adds.
 pub(super) struct TestCluster {
     pub(super) brokers: Vec<Liveness>,
@@ -85,13 +113,14 @@ impl TestCluster {
             return;
         }
         let (sender, receiver) = (self.brokers[from].me, self.brokers[to].me);
-        let heartbeat = self.brokers[from].beat(receiver, self.now);
-        let Some(response) = self.brokers[to].heard(sender, heartbeat, self.now, |_| NOT_VOTED)
+        let heartbeat = self.brokers[from].heartbeat(receiver, self.now);
+        let Some(response) =
+            self.brokers[to].handle_heartbeat(sender, heartbeat, self.now, |_| NOT_VOTED)
         else {
             return;
         };
         if !self.cut.contains(&(to, from)) {
-            self.brokers[from].acked(receiver, response, self.now);
+            self.brokers[from].handle_response(receiver, response, self.now);
         }
     }
 
@@ -109,6 +138,21 @@ impl TestCluster {
             .map(|(broker, _)| broker)
             .collect()
     }
+}
+
+/// Returns everything that broker 1's leases depend on.
+fn lease_inputs(cluster: &TestCluster) -> impl PartialEq + std::fmt::Debug + use<> {
+    let leader = &cluster.brokers[0];
+    let support = [2, 3].map(BrokerId).map(|peer| {
+        let it = leader.leases.support(peer)?;
+        let is_responding = leader.leases.is_responding(peer, cluster.now);
+        Some((is_responding, it.claims_version, it.accepted.len()))
+    });
+    (
+        leader.lease_validity().0,
+        leader.leases.claims().version(),
+        support,
+    )
 }
 
 #[test]
@@ -262,14 +306,14 @@ fn a_refused_or_unacknowledged_claim_gives_no_lease() {
     let now = cluster.now;
     for to in [1, 2] {
         let receiver = cluster.brokers[to].me;
-        let heartbeat = cluster.brokers[0].beat(receiver, now);
+        let heartbeat = cluster.brokers[0].heartbeat(receiver, now);
         let response = cluster.brokers[to]
-            .heard(BrokerId(1), heartbeat, now, |_| {
+            .handle_heartbeat(BrokerId(1), heartbeat, now, |_| {
                 Some((Term(5), BrokerId(3)))
             })
             .unwrap();
-        assert_eq!(response.refused, Some(vec![group(1)]));
-        cluster.brokers[0].acked(receiver, response, cluster.now);
+        assert_eq!(response.extension.accepted.added, []);
+        cluster.brokers[0].handle_response(receiver, response, cluster.now);
     }
     assert!(!cluster.brokers[0].has_lease(group(1), now));
     // A response that predates a claim does not support that claim either.
@@ -290,11 +334,11 @@ fn claims_are_sent_as_deltas_and_resynced_after_a_restart_or_change_log_overflow
     }
     cluster.send_later(0, 1);
     cluster.send_later(0, 1);
-    let unchanged = cluster.brokers[0].beat(BrokerId(2), cluster.now);
+    let unchanged = cluster.brokers[0].heartbeat(BrokerId(2), cluster.now).base;
     assert!(unchanged.claimed.is_empty() && unchanged.withdrawn.is_empty());
     cluster.brokers[0].withdraw(group(3));
     cluster.brokers[0].claim(group(4), Term(2));
-    let delta = cluster.brokers[0].beat(BrokerId(2), cluster.now);
+    let delta = cluster.brokers[0].heartbeat(BrokerId(2), cluster.now).base;
     assert_eq!(
         (delta.claimed.clone(), delta.withdrawn.clone()),
         (vec![(group(4), Term(2))], vec![group(3)])
@@ -337,34 +381,19 @@ fn claims_are_sent_as_deltas_and_resynced_after_a_restart_or_change_log_overflow
 #[test]
 fn an_unknown_broker_gets_no_response_and_stale_responses_do_not_end_a_lease() {
     let mut cluster = TestCluster::new();
-    let heartbeat = cluster.brokers[0].beat(BrokerId(2), cluster.now);
+    let heartbeat = cluster.brokers[0].heartbeat(BrokerId(2), cluster.now);
     assert_eq!(
-        cluster.brokers[1].heard(BrokerId(9), heartbeat, cluster.now, |_| NOT_VOTED),
+        cluster.brokers[1].handle_heartbeat(BrokerId(9), heartbeat, cluster.now, |_| NOT_VOTED),
         None
     );
     cluster.open(group(1));
     cluster.brokers[0].claim(group(1), Term(1));
     cluster.run(ms(1000), &[0, 1, 2]);
-    let refused = Some(vec![group(1)]);
-    let stale = Ack {
-        to: 7,
-        sent: cluster.now + ms(5000),
-        version: 0,
-        refusals: 1,
-        refused,
-        unheard: Vec::new(),
-        by: None,
-    };
-    cluster.brokers[0].acked(BrokerId(2), stale.clone(), cluster.now);
-    cluster.brokers[0].acked(
-        BrokerId(3),
-        Ack {
-            sent: ms(1),
-            to: 1,
-            ..stale
-        },
-        cluster.now,
-    );
+    // Neither accepts any claim. One is for another process, and the other is old.
+    for (from, to, sent) in [(2, 7, cluster.now + ms(5000)), (3, 1, ms(1))] {
+        let stale = response(to, sent, 0, Vec::new());
+        cluster.brokers[0].handle_response(BrokerId(from), stale, cluster.now);
+    }
     assert!(cluster.brokers[0].has_lease(group(1), cluster.now));
 }
 
@@ -465,11 +494,11 @@ fn a_vote_from_before_a_restart_denies_the_lease_to_a_claim_of_an_earlier_term()
 fn a_heartbeat_that_is_out_of_order_or_from_a_previous_process_is_ignored() {
     let mut cluster = TestCluster::new();
     cluster.open(group(1));
-    let late = cluster.brokers[0].beat(BrokerId(2), cluster.now);
+    let late = cluster.brokers[0].heartbeat(BrokerId(2), cluster.now);
     cluster.brokers[0].claim(group(1), Term(4));
     cluster.run(ms(500), &[0, 1, 2]);
     assert_eq!(
-        cluster.brokers[1].heard(BrokerId(1), late.clone(), cluster.now, |_| NOT_VOTED),
+        cluster.brokers[1].handle_heartbeat(BrokerId(1), late.clone(), cluster.now, |_| NOT_VOTED),
         None
     );
     assert_eq!(
@@ -478,14 +507,15 @@ fn a_heartbeat_that_is_out_of_order_or_from_a_previous_process_is_ignored() {
     );
     cluster.brokers[0] = cluster.boot_broker(0, 2);
     cluster.run(ms(500), &[0, 1, 2]);
-    let from_previous_process = Beat {
-        sent: cluster.now,
-        ..late
-    };
+    let mut from_previous_process = late;
+    from_previous_process.base.sent = cluster.now;
     assert_eq!(
-        cluster.brokers[1].heard(BrokerId(1), from_previous_process, cluster.now, |_| {
-            NOT_VOTED
-        }),
+        cluster.brokers[1].handle_heartbeat(
+            BrokerId(1),
+            from_previous_process,
+            cluster.now,
+            |_| { NOT_VOTED }
+        ),
         None
     );
 }
@@ -585,9 +615,9 @@ fn a_disconnected_leader_is_not_reported_to_clients_until_it_reconnects() {
     cluster.open(group(1));
     cluster.brokers[0].claim(group(1), Term(4));
     cluster.run(ms(1000), &[0, 1, 2]);
-    let in_flight = cluster.brokers[1].beat(BrokerId(1), cluster.now);
+    let in_flight = cluster.brokers[1].heartbeat(BrokerId(1), cluster.now);
     let late = cluster.brokers[0]
-        .heard(BrokerId(2), in_flight, cluster.now, |_| NOT_VOTED)
+        .handle_heartbeat(BrokerId(2), in_flight, cluster.now, |_| NOT_VOTED)
         .unwrap();
     cluster.now += ms(10);
     assert!(cluster.brokers[1].connection_ended(BrokerId(1), cluster.now));
@@ -595,7 +625,7 @@ fn a_disconnected_leader_is_not_reported_to_clients_until_it_reconnects() {
         !cluster.brokers[1].connection_ended(BrokerId(1), cluster.now),
         "a second disconnect should not be reported as a change"
     );
-    cluster.brokers[1].acked(BrokerId(1), late, cluster.now);
+    cluster.brokers[1].handle_response(BrokerId(1), late, cluster.now);
     assert_eq!(
         cluster.brokers[1].leader_for_clients(group(1), cluster.now),
         None
@@ -624,19 +654,18 @@ fn heartbeats_do_not_recheck_idle_groups_or_change_their_lease_inputs() {
     }
     cluster.run(ms(1000), &[0, 1, 2]);
     let checks = std::cell::Cell::new(0);
-    let inputs = |cluster: &TestCluster| cluster.brokers[0].inputs(cluster.now);
-    let before = inputs(&cluster);
+    let before = lease_inputs(&cluster);
     for _ in 0..50 {
         cluster.now += BEAT_EVERY;
-        let heartbeat = cluster.brokers[0].beat(BrokerId(2), cluster.now);
+        let heartbeat = cluster.brokers[0].heartbeat(BrokerId(2), cluster.now);
         let vote_of = |_| {
             checks.set(checks.get() + 1);
             NOT_VOTED
         };
         let response = cluster.brokers[1]
-            .heard(BrokerId(1), heartbeat, cluster.now, vote_of)
+            .handle_heartbeat(BrokerId(1), heartbeat, cluster.now, vote_of)
             .unwrap();
-        cluster.brokers[0].acked(BrokerId(2), response, cluster.now);
+        cluster.brokers[0].handle_response(BrokerId(2), response, cluster.now);
         cluster.send(0, 2);
     }
     assert!(
@@ -645,7 +674,7 @@ fn heartbeats_do_not_recheck_idle_groups_or_change_their_lease_inputs() {
         checks.get()
     );
     assert_eq!(
-        inputs(&cluster),
+        lease_inputs(&cluster),
         before,
         "the lease inputs should not change"
     );
@@ -685,10 +714,10 @@ fn lease_inputs_change_with_lease_expiry_responses_votes_claims_and_voters() {
             cluster.brokers[0].withdraw(group(1))
         }),
     ];
-    let (mut inputs, mut had_lease) = (cluster.brokers[0].inputs(cluster.now), Vec::new());
+    let (mut inputs, mut had_lease) = (lease_inputs(&cluster), Vec::new());
     for (event, change) in changes {
         change(&mut cluster);
-        let current = cluster.brokers[0].inputs(cluster.now);
+        let current = lease_inputs(&cluster);
         assert_ne!(current, inputs, "{event}");
         inputs = current;
         had_lease.push(cluster.brokers[0].has_lease(group(1), cluster.now));
@@ -735,11 +764,11 @@ fn a_reopened_replica_or_a_returning_follower_is_reported_as_reachable_once() {
     cluster.run(ms(1000), &[0, 1, 2]);
     let exchange_heartbeat = |cluster: &mut TestCluster| {
         cluster.now += BEAT_EVERY;
-        let heartbeat = cluster.brokers[0].beat(BrokerId(3), cluster.now);
+        let heartbeat = cluster.brokers[0].heartbeat(BrokerId(3), cluster.now);
         let response = cluster.brokers[2]
-            .heard(BrokerId(1), heartbeat, cluster.now, |_| NOT_VOTED)
+            .handle_heartbeat(BrokerId(1), heartbeat, cluster.now, |_| NOT_VOTED)
             .unwrap();
-        cluster.brokers[0].acked(BrokerId(3), response, cluster.now)
+        cluster.brokers[0].handle_response(BrokerId(3), response, cluster.now)
     };
     let (no_change, peer_returned) = (
         Reached::default(),

@@ -40,18 +40,18 @@ fn a_response_from_a_restarted_leader_drops_its_claims_and_stale_responses_are_i
     cluster.open(group(1));
     cluster.brokers[0].claim(group(1), Term(4));
     cluster.run(ms(1000), &[0, 1, 2]);
-    let old_heartbeat = cluster.brokers[1].beat(BrokerId(1), cluster.now);
+    let old_heartbeat = cluster.brokers[1].heartbeat(BrokerId(1), cluster.now);
     let late = cluster.brokers[0]
-        .heard(BrokerId(2), old_heartbeat, cluster.now, |_| NOT_VOTED)
+        .handle_heartbeat(BrokerId(2), old_heartbeat, cluster.now, |_| NOT_VOTED)
         .unwrap();
     assert!(cluster.brokers[1].connection_ended(BrokerId(1), cluster.now));
     cluster.brokers[0] = cluster.boot_broker(0, 2);
     cluster.now += ms(10);
-    let heartbeat = cluster.brokers[1].beat(BrokerId(1), cluster.now);
+    let heartbeat = cluster.brokers[1].heartbeat(BrokerId(1), cluster.now);
     let response = cluster.brokers[0]
-        .heard(BrokerId(2), heartbeat, cluster.now, |_| None)
+        .handle_heartbeat(BrokerId(2), heartbeat, cluster.now, |_| None)
         .unwrap();
-    cluster.brokers[1].acked(BrokerId(1), response, cluster.now);
+    cluster.brokers[1].handle_response(BrokerId(1), response, cluster.now);
     let (reported, leader) = (
         cluster.brokers[1].leader_for_clients(group(1), cluster.now),
         cluster.brokers[1].leader(group(1)),
@@ -63,7 +63,7 @@ fn a_response_from_a_restarted_leader_drops_its_claims_and_stale_responses_are_i
     );
     // A late response from the previous process is ignored. The new one's heartbeats are accepted.
     assert_eq!(
-        cluster.brokers[1].acked(BrokerId(1), late.clone(), cluster.now),
+        cluster.brokers[1].handle_response(BrokerId(1), late.clone(), cluster.now),
         Reached::default()
     );
     cluster.send_later(0, 1);
@@ -73,19 +73,14 @@ fn a_response_from_a_restarted_leader_drops_its_claims_and_stale_responses_are_i
     cluster.send_later(0, 1);
     // Also ignored: an unknown process's response to an old heartbeat, and a response from a
     // different broker at the leader's address.
-    let from_unknown_process = Ack {
-        sent: ms(1),
-        by: Some((BrokerId(1), 4711)),
-        ..late.clone()
-    };
-    let from_wrong_broker = Ack {
-        sent: cluster.now + ms(300),
-        by: Some((BrokerId(3), 4711)),
-        ..late
-    };
+    let (mut from_unknown_process, mut from_wrong_broker) = (late.clone(), late);
+    from_unknown_process.base.sent = ms(1);
+    from_unknown_process.base.by = Some((BrokerId(1), 4711));
+    from_wrong_broker.base.sent = cluster.now + ms(300);
+    from_wrong_broker.base.by = Some((BrokerId(3), 4711));
     for response in [from_unknown_process, from_wrong_broker] {
         assert_eq!(
-            cluster.brokers[1].acked(BrokerId(1), response, cluster.now),
+            cluster.brokers[1].handle_response(BrokerId(1), response, cluster.now),
             Reached::default()
         );
         assert_eq!(
@@ -102,12 +97,12 @@ fn a_heartbeat_in_flight_during_a_disconnect_does_not_restore_the_leader_for_cli
     cluster.brokers[0].claim(group(1), Term(4));
     cluster.run(ms(1000), &[0, 1, 2]);
     cluster.now += ms(1);
-    let in_flight = cluster.brokers[0].beat(BrokerId(2), cluster.now);
+    let in_flight = cluster.brokers[0].heartbeat(BrokerId(2), cluster.now);
     assert!(cluster.brokers[1].connection_ended(BrokerId(1), cluster.now));
     cluster.now += ms(20);
     assert!(
         cluster.brokers[1]
-            .heard(BrokerId(1), in_flight, cluster.now, |_| NOT_VOTED)
+            .handle_heartbeat(BrokerId(1), in_flight, cluster.now, |_| NOT_VOTED)
             .is_some()
     );
     assert_eq!(
@@ -384,13 +379,13 @@ fn an_only_voter_keeps_its_promise_when_voters_are_being_added() {
 #[test]
 fn the_late_first_heartbeat_of_a_dead_process_does_not_lock_its_successor_out() {
     let mut cluster = TestCluster::new();
-    let late = cluster.brokers[0].beat(BrokerId(2), cluster.now);
+    let late = cluster.brokers[0].heartbeat(BrokerId(2), cluster.now);
     cluster.brokers[0] = cluster.boot_broker(0, 2);
     cluster.open(group(1));
     cluster.brokers[0].claim(group(1), Term(4));
     cluster.run(ms(1000), &[0, 1]);
 
-    cluster.brokers[1].heard(BrokerId(1), late, cluster.now, |_| NOT_VOTED);
+    cluster.brokers[1].handle_heartbeat(BrokerId(1), late, cluster.now, |_| NOT_VOTED);
     cluster.run(ms(1000), &[0, 1]);
     let leader = cluster.brokers[1].leader(group(1));
     assert_eq!(leader, Some((BrokerId(1), Term(4))));

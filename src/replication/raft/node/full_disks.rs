@@ -9,8 +9,7 @@ use ottla_base::sync::Mutex;
 /// The groups in which replicas have refused entries for lack of space, each with their brokers.
 pub type Refusals = BTreeMap<PartitionId, BTreeSet<BrokerId>>;
 
-/// The disk-full status of each broker, including this one. Brokers on older versions do not report
-/// a status and have no entry.
+/// The disk-full status of each broker, including this one.
 #[derive(Debug, Default)]
 pub struct FullDisks {
     by_broker: Mutex<BTreeMap<BrokerId, bool>>,
@@ -66,7 +65,6 @@ impl FullDisks {
 
     /// Returns the refusals of local replicas, and those that local leaders have received, since the
     /// last call. A leader repeats a refused request several times a second.
-    #[doc(hidden)]
     pub fn take_refusals(&self) -> Refusals {
         std::mem::take(&mut self.refusals.lock())
     }

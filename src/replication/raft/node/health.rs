@@ -40,21 +40,18 @@ impl Node {
     }
 
     /// Sets what heartbeats carry about this broker's data directory and its wall clock.
-    #[doc(hidden)]
     pub fn watch_machine(&self, witness: &Arc<DirectoryWitness>, clock: &Arc<ClusterClock>) {
         (self.peers.witness).get_or_init(|| (self.me, Arc::clone(witness)));
         self.clock.get_or_init(|| Arc::clone(clock));
     }
 
     /// Returns the witness that [`Self::watch_machine`] has set.
-    #[doc(hidden)]
     #[must_use]
     pub fn witness(&self) -> Option<&DirectoryWitness> {
         self.peers.witness.get().map(|(_, witness)| &**witness)
     }
 
     /// Returns the clock that [`Self::watch_machine`] has set.
-    #[doc(hidden)]
     #[must_use]
     pub fn clock(&self) -> Option<&ClusterClock> {
         self.clock.get().map(Arc::as_ref)
@@ -62,17 +59,11 @@ impl Node {
 
     /// Returns whether a broker's replicas can store and acknowledge a write. Every report of health
     /// uses this, and so does a leader that decides whether to accept records.
-    #[doc(hidden)]
     #[must_use]
     pub fn can_write(&self, broker: BrokerId) -> bool {
         let mut health = self.health(broker);
         health.is_disk_full &= !self.flaws.has(Flaw::FullDiskCountsAsWritable);
         health.can_write()
-    }
-
-    /// Starts to exchange and act on the brokers' health. Requires cluster version 12.
-    pub fn use_health(&self) {
-        self.liveness().use_health();
     }
 
     /// Sets how much of the local disk is in use.
@@ -85,7 +76,7 @@ impl Node {
     #[must_use]
     pub fn health(&self, broker: BrokerId) -> BrokerHealth {
         let mut health = self.read_liveness().health(broker);
-        // Below cluster version 12, only this is reported.
+        // A broker of release 0.4.0 reports only this while it starts.
         health.is_disk_full |= health == BrokerHealth::default() && self.full_disks.is_full(broker);
         health
     }
@@ -154,7 +145,6 @@ impl Node {
 
     /// Starts a write to the disk, unless the last one is pending or more recent than `interval`. An
     /// idle disk that has stalled shows in [`Self::health`] only then.
-    #[doc(hidden)]
     pub fn probe_disk(&self, interval: Duration) {
         let (guard, now) = (Arc::new(()), self.now());
         {

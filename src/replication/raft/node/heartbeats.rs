@@ -24,9 +24,6 @@ use crate::transport::{heartbeat_wire, proto};
 /// The minimum interval between heartbeats. A new leadership claim triggers a heartbeat ahead of
 /// the regular schedule.
 const HEARTBEAT_INTERVAL_MIN: Duration = Duration::from_millis(5);
-/// Below cluster version 6, the minimum heartbeat interval grows by one step for every this many
-/// claims, because the receiver may check all claims in each heartbeat.
-const CLAIMS_PER_INTERVAL_STEP: u32 = 250;
 /// The broker stops sending heartbeats after the main runtime has stalled for this many heartbeat
 /// rounds, so that other brokers take over its groups. The limit is in rounds rather than time
 /// because the whole process may have been paused.
@@ -86,9 +83,9 @@ impl HeartbeatSchedule {
         }
     }
 
-    /// Returns the peers that are due an early heartbeat, given the minimum interval.
-    fn take_early(&mut self, now: Instant, interval: Duration) -> Vec<BrokerId> {
-        if now < self.last + interval {
+    /// Returns the peers that are due an early heartbeat.
+    fn take_early(&mut self, now: Instant) -> Vec<BrokerId> {
+        if now < self.last + HEARTBEAT_INTERVAL_MIN {
             return Vec::new();
         }
         let due: Vec<BrokerId> = self.early.iter().copied().collect();
@@ -116,11 +113,11 @@ impl HeartbeatSchedule {
         }
     }
 
-    /// Returns when the next heartbeat is due, given the minimum interval.
-    fn wake(&self, interval: Duration) -> Instant {
+    /// Returns when the next heartbeat is due.
+    fn wake(&self) -> Instant {
         match self.early.is_empty() {
             true => self.next_round,
-            false => self.next_round.min(self.last + interval),
+            false => self.next_round.min(self.last + HEARTBEAT_INTERVAL_MIN),
         }
     }
 }
@@ -134,19 +131,12 @@ impl Node {
         let (mut main_runtime, mut is_stalled) = (Watchdog::default(), false);
         loop {
             let now = Instant::now();
-            let (targets, broadcast_at, interval) = {
+            let (targets, broadcast_at) = {
                 let (mut liveness, at) = (self.liveness(), self.now());
                 let (early, broadcast_at) = liveness.take_early_targets(at);
                 schedule.add_early(early);
-                let claims = if liveness.is_incremental() {
-                    0
-                } else {
-                    liveness.claims_count()
-                };
-                let steps =
-                    1 + u32::try_from(claims).unwrap_or(u32::MAX) / CLAIMS_PER_INTERVAL_STEP;
                 let targets = (now >= schedule.next_round).then(|| liveness.heartbeat_targets(at));
-                (targets, broadcast_at, HEARTBEAT_INTERVAL_MIN * steps)
+                (targets, broadcast_at)
             };
 
             let due = match targets {
@@ -164,7 +154,7 @@ impl Node {
                     }
                     schedule.start_round(now, &targets)
                 }
-                None => schedule.take_early(now, interval),
+                None => schedule.take_early(now),
             };
             while probes.try_join_next().is_some() {}
             for peer in due {
@@ -181,7 +171,7 @@ impl Node {
                 });
             }
 
-            let wake = schedule.wake(interval);
+            let wake = schedule.wake();
             let wake = broadcast_at.map_or(wake, |at| wake.min(self.born + at));
             tokio::select! {
                 biased;
@@ -215,10 +205,7 @@ impl Node {
             return;
         };
         let heartbeat = self.liveness().heartbeat(to, self.now());
-        let pace = heartbeat
-            .extension
-            .as_ref()
-            .map_or(Pace::Fast, |it| it.pace);
+        let pace = heartbeat.extension.pace;
         let request = proto::BeatRequest {
             is_disk_full: self.full_disks.get(self.me),
             lineage: (self.witness().map(|it| it.announced())).unwrap_or_default(),
@@ -241,10 +228,11 @@ impl Node {
                     Ok(response) => match response.base.by {
                         Some((found, _)) if found != to => link.reject_heartbeat_connection(found),
                         _ => {
-                            // After a pause of this process, the reported time is old. An older
-                            // release reports none, and leaves this broker to trust its own.
-                            if let Some(clock) = self.clock().filter(|_| sent.elapsed() <= lease) {
-                                clock.observe(to, time.unwrap_or_else(|| clock.own_time()));
+                            // After a pause of this process, the reported time is old.
+                            if let Some((clock, time)) = self.clock().zip(time)
+                                && sent.elapsed() <= lease
+                            {
+                                clock.observe(to, time);
                             }
                             self.handle_response(to, response);
                         }
@@ -297,21 +285,21 @@ mod tests {
         let (began, targets) = (Instant::now(), PEERS.map(|peer| (peer, Pace::Fast)));
         let mut schedule = HeartbeatSchedule::new(began);
         assert_eq!(schedule.start_round(began, &targets), PEERS);
-        assert_eq!(schedule.wake(INTERVAL), began + BEAT_EVERY);
+        assert_eq!(schedule.wake(), began + BEAT_EVERY);
         schedule.record_response(PEERS[0]);
         schedule.add_early(PEERS.to_vec());
         let soon = began + INTERVAL;
-        assert_eq!(schedule.wake(INTERVAL), soon);
-        assert_eq!(schedule.take_early(began, INTERVAL), []);
-        assert_eq!(schedule.take_early(soon, INTERVAL), [PEERS[0]]);
+        assert_eq!(schedule.wake(), soon);
+        assert_eq!(schedule.take_early(began), []);
+        assert_eq!(schedule.take_early(soon), [PEERS[0]]);
         // The second peer gets the update after it responds, or in the next regular round, which
         // does not wait for responses.
-        assert_eq!(schedule.wake(INTERVAL), began + BEAT_EVERY);
+        assert_eq!(schedule.wake(), began + BEAT_EVERY);
         schedule.record_response(PEERS[1]);
-        assert_eq!(schedule.wake(INTERVAL), soon + INTERVAL);
+        assert_eq!(schedule.wake(), soon + INTERVAL);
         let next = began + BEAT_EVERY;
         assert_eq!(schedule.start_round(next, &targets), PEERS);
-        assert_eq!(schedule.wake(INTERVAL), next + BEAT_EVERY);
+        assert_eq!(schedule.wake(), next + BEAT_EVERY);
         assert_eq!(schedule.in_flight[&PEERS[0]], 2);
     }
 

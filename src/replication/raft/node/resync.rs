@@ -146,13 +146,10 @@ impl Node {
     }
 
     /// Returns the groups in which the peer has not applied the leader's last entry, or `None` if
-    /// the peer did not respond. Below cluster version 6, all groups are assumed to differ.
+    /// the peer did not respond.
     async fn compare(&self, peer: BrokerId, led: &[Replica]) -> Option<BTreeSet<PartitionId>> {
         if led.is_empty() || self.flaws.has(Flaw::ComparisonAssumedEqual) {
             return Some(BTreeSet::new());
-        }
-        if !self.liveness().is_incremental() {
-            return Some(led.iter().map(|(group, _)| *group).collect());
         }
         let end = |(group, replica): &Replica| Some((*group, replica.log()?.state().last?));
         let ends: Vec<_> = led.iter().filter_map(end).collect();

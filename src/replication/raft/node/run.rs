@@ -130,9 +130,8 @@ impl Node {
     fn send_election_requests(&self, tasks: &mut JoinSet<()>) {
         let requests = self.election_requests.lock().take();
         for (broker, groups) in requests {
-            let is_supported = self.liveness().is_incremental();
             let link = self.peers.link(broker);
-            if let Some(link) = link.filter(|_| is_supported && self.is_reported_alive(broker)) {
+            if let Some(link) = link.filter(|_| self.is_reported_alive(broker)) {
                 tasks.spawn(async move { elections::request(&link, &groups).await });
             }
         }

@@ -25,7 +25,7 @@ use super::resync_queue::ResyncQueue;
 use super::served::{self, ServingHook};
 use super::transfers::TransferHook;
 use crate::lag::Lag;
-use crate::liveness::{Ack, Beat, Due, Heartbeat, HeartbeatResponse, Lagging, Liveness};
+use crate::liveness::{Due, Heartbeat, HeartbeatResponse, Liveness};
 use crate::transport::Peers;
 use crate::transport::groups::{Groups, ReplicaHandle, ReplicaState, VotePolicy};
 
@@ -195,13 +195,6 @@ impl Node {
         if has_work {
             self.news.notify_one();
         }
-    }
-
-    /// Switches to the heartbeats of cluster version 6. All brokers must support them.
-    pub fn use_incremental_heartbeats(&self) {
-        let mut liveness = self.liveness();
-        liveness.use_incremental_heartbeats();
-        self.publish_cluster_size(liveness);
     }
 
     /// Returns whether the cluster is so large that idle brokers ask each other for long leases.
@@ -606,16 +599,6 @@ impl Node {
         self.read_liveness().has_lease(group, now)
     }
 
-    /// Handles a peer's heartbeat and returns the acknowledgment.
-    #[must_use]
-    pub fn handle_heartbeat(&self, from: BrokerId, beat: Beat) -> Option<Ack> {
-        let (base, extension) = (beat, None);
-        Some(
-            self.respond_to_heartbeat(from, Heartbeat { base, extension })?
-                .base,
-        )
-    }
-
     pub(crate) fn respond_to_heartbeat(
         &self,
         from: BrokerId,
@@ -636,13 +619,6 @@ impl Node {
     #[must_use]
     pub fn lag(&self) -> BTreeMap<BrokerId, (usize, u64)> {
         self.lag.lock().by_broker()
-    }
-
-    /// Returns the locally led groups that have lagging voters, each with the brokers of those
-    /// voters.
-    #[must_use]
-    pub fn behind_here(&self) -> Lagging {
-        self.lag.lock().behind()
     }
 
     /// Returns how many times this broker has suspected a peer of failure, and how many elections

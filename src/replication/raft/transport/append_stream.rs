@@ -273,10 +273,6 @@ impl Session {
         self.number
     }
 
-    pub(super) fn is_framed(&self) -> bool {
-        matches!(self.stream.sink, Sink::Framed(..))
-    }
-
     /// Returns whether the stream has broken or the peer has ended the session. With no request in
     /// flight, the peer sends a response only to end the session.
     pub(super) fn is_over(&self) -> bool {

@@ -75,8 +75,7 @@ impl Drop for BeatThread {
 }
 
 /// Peeks at a connection's first frame and returns whether it is a heartbeat connection. The
-/// returned connection replays the peeked bytes. Older releases do not mark their heartbeat
-/// connections.
+/// returned connection replays the peeked bytes.
 ///
 /// # Errors
 /// Fails if reading from the connection fails.

@@ -16,7 +16,7 @@ use super::proto;
 use super::proto::liveness_client::LivenessClient;
 use crate::node::directory_witness::DirectoryWitness;
 
-/// Returns the check for a stream that is opened now, or `None` below cluster version 17.
+/// Returns the check for a stream that is opened now, or `None` before the run has begun.
 pub(super) fn check(
     peer: &Destination,
     mut client: LivenessClient<Channel>,

@@ -72,26 +72,22 @@ pub trait ReplicaHandle: Send + Sync {
     fn standing(&self) -> ReplicaState;
 
     /// On the leader of `term`, returns the last index that a follower has acknowledged.
-    #[doc(hidden)]
     fn acknowledged_by(&self, _follower: ReplicaId, _term: Term) -> Option<RaftIndex> {
         None
     }
 
     /// Returns whether the log has lost a synced entry that it `acknowledged` to the leader of `term`.
-    #[doc(hidden)]
     fn has_lost(&self, _acknowledged: RaftIndex, _term: Term) -> bool {
         false
     }
 
     /// Returns the voter sets of the last membership in the log, and of the committed one, to which
     /// the group may revert. Returns none if the core has stopped.
-    #[doc(hidden)]
     fn possible_voters(&self) -> Vec<BTreeSet<ReplicaId>> {
         Vec::new()
     }
 
     /// Returns the offset below which committed entries have deleted the records from the disks.
-    #[doc(hidden)]
     fn deleted_upto(&self) -> Offset {
         Offset(0)
     }
@@ -191,19 +187,16 @@ pub trait VotePolicy: Send + Sync + std::fmt::Debug {
     fn vote_failed(&self, _group: PartitionId) {}
 
     /// Returns the last index that a follower has acknowledged to the local leader of `term`.
-    #[doc(hidden)]
     fn acknowledged(&self, _: PartitionId, _follower: ReplicaId, _: Term) -> Option<RaftIndex> {
         None
     }
 
     /// Returns `false` if the local leader of `term` may have forgotten entries that it has sent.
-    #[doc(hidden)]
     fn may_lead(&self, _: PartitionId, _: Term) -> bool {
         true
     }
 
     /// Records that a follower has refused entries for lack of space.
-    #[doc(hidden)]
     fn refused_as_full(&self, _: PartitionId, _follower: BrokerId) {}
     /// Returns whether a broker is known to be down, so that requests to it are pointless.
     fn is_down(&self, _broker: BrokerId) -> bool {
@@ -282,13 +275,11 @@ impl Groups {
     }
 
     /// The same for Iceberg tables.
-    #[doc(hidden)]
     pub fn handle_forwarded_to_tables(&self, handler: ForwardHandler) {
         self.forwarded_to_tables.get_or_init(|| handler);
     }
 
     /// Sets the handler of requests for the usage of tenants.
-    #[doc(hidden)]
     pub fn handle_forwarded_to_tenants(&self, handler: ForwardHandler) {
         self.forwarded_to_tenants.get_or_init(|| handler);
     }

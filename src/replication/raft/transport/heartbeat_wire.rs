@@ -1,4 +1,4 @@
-//! Converts the parts of broker heartbeats that cluster version 6 adds to and from the wire format.
+//! Converts broker heartbeats and their responses to and from the wire format.
 
 use ottla_base::ids::{BrokerId, PartitionId};
 
@@ -46,7 +46,8 @@ fn health(wire: Option<proto::BrokerHealth>) -> BrokerHealth {
 }
 
 pub(crate) fn put_heartbeat(from: BrokerId, heartbeat: Heartbeat) -> proto::BeatRequest {
-    let extension = heartbeat.extension.map(|it| proto::BeatExtension {
+    let it = heartbeat.extension;
+    let extension = Some(proto::BeatExtension {
         is_slow: it.pace == Pace::Slow,
         wants_heartbeats: it.wants_heartbeats,
         accepted_version: it.accepted_version,
@@ -92,21 +93,27 @@ fn put_broker(update: BrokerUpdate) -> proto::BrokerUpdate {
 pub(crate) fn heartbeat(
     mut request: proto::BeatRequest,
 ) -> Result<(BrokerId, Heartbeat), Malformed> {
-    let extension = request.extension.take().map(|it| {
-        Ok(HeartbeatExtension {
-            pace: pace(it.is_slow),
-            wants_heartbeats: it.wants_heartbeats,
-            accepted_version: it.accepted_version,
-            health: health(it.health),
-            is_link_poor: it.is_link_poor,
-            wants_claims: it.wants_claims,
-            timing: Timing {
-                extra_ms: it.extra_timeout_ms,
-            },
-            directory: it.directory.map(directory).transpose()?,
-        })
-    });
-    let (extension, (from, base)) = (extension.transpose()?, wire::beat(request)?);
+    // A broker of release 0.4.0 sends no extension until it has read its cluster version.
+    let it = request
+        .extension
+        .take()
+        .unwrap_or_else(|| proto::BeatExtension {
+            wants_heartbeats: true,
+            ..Default::default()
+        });
+    let extension = HeartbeatExtension {
+        pace: pace(it.is_slow),
+        wants_heartbeats: it.wants_heartbeats,
+        accepted_version: it.accepted_version,
+        health: health(it.health),
+        is_link_poor: it.is_link_poor,
+        wants_claims: it.wants_claims,
+        timing: Timing {
+            extra_ms: it.extra_timeout_ms,
+        },
+        directory: it.directory.map(directory).transpose()?,
+    };
+    let (from, base) = wire::beat(request)?;
     Ok((from, Heartbeat { base, extension }))
 }
 
@@ -153,7 +160,8 @@ pub(crate) fn put_response(response: HeartbeatResponse) -> proto::BeatReply {
         boot: it.boot,
         version: it.version,
     };
-    let extension = response.extension.map(|it| proto::BeatReplyExtension {
+    let it = response.extension;
+    let extension = Some(proto::BeatReplyExtension {
         is_slow: it.pace == Pace::Slow,
         extra_timeout_ms: it.timing.extra_ms,
         claims: it.claims.map(|it| proto::Relay {
@@ -181,33 +189,31 @@ pub(crate) fn response(reply: proto::BeatReply) -> Result<HeartbeatResponse, Mal
         let (boot, version) = (it.boot, it.version);
         (BrokerId(it.broker), ClaimsPosition { boot, version })
     };
-    let base = wire::ack(&reply)?;
-    let extension = reply.extension.map(|it| {
-        let relay = |it: proto::Relay| {
-            wire::claims(&it.claimed).map(|claimed| Relay {
-                broker: BrokerId(it.broker),
-                claimed,
-            })
-        };
-        Ok(ResponseExtension {
-            timing: Timing {
-                extra_ms: it.extra_timeout_ms,
-            },
-            claims: it.claims.map(relay).transpose()?,
-            pace: pace(it.is_slow),
-            accepted: AcceptedDelta {
-                since: it.accepted_since,
-                version: it.accepted_version,
-                added: groups(&it.accepted)?,
-                removed: groups(&it.no_longer_accepted)?,
-            },
-            directory: it.directory.map(|ack| DirectoryAck {
-                sequence: ack.sequence,
-                is_complete: ack.is_complete,
-                positions: ack.positions.into_iter().map(position).collect(),
-            }),
+    let base = wire::ack(&reply);
+    let it = (reply.extension).ok_or(Malformed("the heartbeat response has no extension"))?;
+    let relay = |it: proto::Relay| {
+        wire::claims(&it.claimed).map(|claimed| Relay {
+            broker: BrokerId(it.broker),
+            claimed,
         })
-    });
-    let extension = extension.transpose()?;
+    };
+    let extension = ResponseExtension {
+        timing: Timing {
+            extra_ms: it.extra_timeout_ms,
+        },
+        claims: it.claims.map(relay).transpose()?,
+        pace: pace(it.is_slow),
+        accepted: AcceptedDelta {
+            since: it.accepted_since,
+            version: it.accepted_version,
+            added: groups(&it.accepted)?,
+            removed: groups(&it.no_longer_accepted)?,
+        },
+        directory: it.directory.map(|ack| DirectoryAck {
+            sequence: ack.sequence,
+            is_complete: ack.is_complete,
+            positions: ack.positions.into_iter().map(position).collect(),
+        }),
+    };
     Ok(HeartbeatResponse { base, extension })
 }

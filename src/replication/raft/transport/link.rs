@@ -180,7 +180,6 @@ impl Link {
     }
 
     /// Sends a request to the peer's Iceberg tables, and returns their response.
-    #[doc(hidden)]
     pub fn forward_to_tables(
         &self,
         json: bytes::Bytes,
@@ -193,7 +192,6 @@ impl Link {
     }
 
     /// Asks the peer for the usage of tenants.
-    #[doc(hidden)]
     pub fn forward_to_tenants(
         &self,
         json: bytes::Bytes,

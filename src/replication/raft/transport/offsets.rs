@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const PARTITIONS_MAX: usize = 10_000;
 
 /// Returns the log start offset and high watermark of each partition that the peer reports before
-/// the timeout. Older brokers report none.
+/// the timeout.
 pub async fn ask(link: &Link, partitions: &[PartitionId]) -> Vec<(PartitionId, Range<Offset>)> {
     ask_for(link, partitions, |it| {
         Offset(it.log_start)..Offset(it.high_watermark)
@@ -26,7 +26,6 @@ pub async fn ask(link: &Link, partitions: &[PartitionId]) -> Vec<(PartitionId, R
 
 /// Like [`ask`], but returns the offset below which the peer's committed entries have deleted the
 /// records from the disks.
-#[doc(hidden)]
 pub async fn ask_deleted(link: &Link, partitions: &[PartitionId]) -> Vec<(PartitionId, Offset)> {
     ask_for(link, partitions, |it| Offset(it.deleted_upto)).await
 }

@@ -33,7 +33,6 @@ pub struct Peers {
     beats: Option<Handle>,
     shard_count: OnceLock<usize>,
     shards: OnceLock<Shards>,
-    is_framed: AtomicBool,
     closes_idle: Arc<AtomicBool>,
     /// Set by the node.
     pub(crate) flaws: OnceLock<Flaws>,
@@ -74,7 +73,6 @@ impl Peers {
             beats,
             shard_count: OnceLock::new(),
             shards: OnceLock::new(),
-            is_framed: AtomicBool::new(false),
             closes_idle: Arc::default(),
             flaws: OnceLock::new(),
             timing: OnceLock::new(),
@@ -104,12 +102,6 @@ impl Peers {
         self.shard_count.get_or_init(|| count);
     }
 
-    /// Replicates partitions over framed append streams from now on. All brokers in the cluster
-    /// must support them.
-    pub fn use_framed_appends(&self) {
-        self.is_framed.store(true, Ordering::Relaxed);
-    }
-
     /// Sets whether idle connections are closed. A small cluster keeps them ready for a failover.
     pub(crate) fn set_closes_idle(&self, closes_idle: bool) {
         self.closes_idle.store(closes_idle, Ordering::Relaxed);
@@ -123,7 +115,6 @@ impl Peers {
     }
 
     /// Returns each shard's name, and the time for which it has run tasks.
-    #[doc(hidden)]
     pub fn shard_busy_times(&self) -> impl Iterator<Item = (String, std::time::Duration)> {
         self.shards.get().into_iter().flat_map(Shards::busy_times)
     }
@@ -145,15 +136,10 @@ impl Peers {
         self.shards().of(group)
     }
 
-    /// Returns whether a group replicates over a framed stream. The controller never does, so that
-    /// it does not depend on the partitions' shards.
-    pub(super) fn is_framed(&self, group: PartitionId) -> bool {
-        self.is_framed.load(Ordering::Relaxed) && group != PartitionId::CONTROLLER
-    }
-
     /// Returns the stream on `link` that carries a group's sessions.
     pub(super) fn append_stream(&self, link: &Link, group: PartitionId) -> Arc<AppendStream> {
-        let framed = self.is_framed(group).then(|| {
+        // The controller uses gRPC, so that it does not depend on the partitions' shards.
+        let framed = (group != PartitionId::CONTROLLER).then(|| {
             let number = self.shards().number_of(group) % STREAMS_MAX;
             (number, self.shards().get(number))
         });
@@ -234,7 +220,6 @@ impl Peers {
     }
 
     /// Returns whether clients may still resolve a broker's name to its previous IP address.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_just_moved(&self, broker: BrokerId) -> bool {
         let both = self.network.hints().zip(self.link(broker));

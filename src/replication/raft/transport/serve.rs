@@ -98,23 +98,7 @@ async fn serve_framed(
     })
 }
 
-/// Serves only heartbeats on a connection, until it closes.
-///
-/// # Errors
-/// Fails if the connection fails.
-pub async fn serve_beats(
-    groups: Option<Service>,
-    heard: Heard,
-    connection: Connection,
-) -> io::Result<()> {
-    serve(
-        ByPath::<LivenessServer<Service>>::new(groups, None, Some(heard), true),
-        connection,
-    )
-    .await
-}
-
-/// Like [`serve_beats`], but also serves the Hello request with which the caller verifies which
+/// Serves heartbeats until the connection closes, and the Hello request with which the caller verifies which
 /// broker it has reached.
 pub async fn serve_beats_and_hello<O>(
     groups: Option<Service>,

@@ -316,13 +316,10 @@ where
     }
 
     /// Opens a session if there is none. With no requests in flight, also replaces a session that
-    /// has ended, or that predates the switch to framed streams.
+    /// has ended.
     fn reopen_if_needed(&mut self) {
         let Route { peers, target, .. } = &*self.route;
-        let is_outdated = |session: &Session| {
-            session.is_over() || session.is_framed() != peers.is_framed(target.group)
-        };
-        if self.sent.is_empty() && self.session.as_ref().is_none_or(is_outdated) {
+        if self.sent.is_empty() && self.session.as_ref().is_none_or(Session::is_over) {
             self.link = peers.link(target.replica.broker);
             self.session = self.link.as_ref().map(|link| {
                 let stream = peers.append_stream(link, target.group);

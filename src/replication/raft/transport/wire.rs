@@ -304,7 +304,6 @@ pub fn put_beat(from: BrokerId, beat: Beat) -> proto::BeatRequest {
         version: beat.version,
         claimed: put_claims(beat.claimed),
         withdrawn: beat.withdrawn.into_iter().map(put_group).collect(),
-        refusals: beat.refusals,
         relays: beat.relays.into_iter().map(relay).collect(),
         behind: put_lagging(beat.behind),
         is_disk_full: None,
@@ -328,7 +327,6 @@ pub fn beat(wire: proto::BeatRequest) -> Result<(BrokerId, Beat), Malformed> {
         version: wire.version,
         claimed: claims(&wire.claimed)?,
         withdrawn: wire.withdrawn.iter().map(group).collect::<Result<_, _>>()?,
-        refusals: wire.refusals,
         relays: wire.relays.iter().map(relay).collect::<Result<_, _>>()?,
         behind: lagging(&wire.behind)?,
     };
@@ -337,10 +335,7 @@ pub fn beat(wire: proto::BeatRequest) -> Result<(BrokerId, Beat), Malformed> {
 
 /// Encodes a heartbeat response.
 pub fn put_ack(ack: Ack) -> proto::BeatReply {
-    let groups = |refused: Vec<PartitionId>| proto::Groups {
-        groups: refused.into_iter().map(put_group).collect(),
-    };
-    let (sent_us, refused) = (micros(ack.sent), ack.refused.map(groups));
+    let sent_us = micros(ack.sent);
     let unheard = ack.unheard.into_iter().map(|broker| broker.0).collect();
     let by = ack.by.map(|(broker, boot)| proto::Life {
         broker: broker.0,
@@ -350,8 +345,6 @@ pub fn put_ack(ack: Ack) -> proto::BeatReply {
         to: ack.to,
         sent_us,
         version: ack.version,
-        refusals: ack.refusals,
-        refused,
         unheard,
         by,
         extension: None,
@@ -362,25 +355,20 @@ pub fn put_ack(ack: Ack) -> proto::BeatReply {
 }
 
 /// Decodes a heartbeat response.
-pub fn ack(wire: &proto::BeatReply) -> Result<Ack, Malformed> {
-    let groups =
-        |refused: &proto::Groups| refused.groups.iter().map(group).collect::<Result<_, _>>();
-    let refused = wire.refused.as_ref().map(groups).transpose()?;
-    let (sent, refusals) = (Duration::from_micros(wire.sent_us), wire.refusals);
+pub fn ack(wire: &proto::BeatReply) -> Ack {
+    let sent = Duration::from_micros(wire.sent_us);
     let unheard = wire.unheard.iter().copied().map(BrokerId).collect();
     let by = wire
         .by
         .as_ref()
         .map(|life| (BrokerId(life.broker), life.boot));
-    Ok(Ack {
+    Ack {
         to: wire.to,
         sent,
         version: wire.version,
-        refusals,
-        refused,
         unheard,
         by,
-    })
+    }
 }
 
 /// Returns the size of a request's entries, including per-entry overhead.

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use ottla_http_server::auth::Authorization;
 use ottla_net::Connection;
-use ottla_state::metadata::ClusterVersion;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
@@ -124,9 +123,6 @@ async fn admit(
     if credentials.is_none() {
         service.access.check_anonymous()?;
     }
-    let version = service.context.controller.read(|it| it.cluster_version());
-    let enabled = version.require(ClusterVersion::AMQP, "The AMQP port");
-    enabled.map_err(|why| Fault::new(condition::PRECONDITION_FAILED, why))?;
     let caller = callers.get(credentials);
     let entry = service.clients.open(
         (caller.namespace(), caller.user()),

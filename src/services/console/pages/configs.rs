@@ -98,16 +98,14 @@ pub(crate) async fn alter<'a>(visit: &'a PageRequest, client: &'a mut Client) ->
     }
 
     let typed = (!visit.has("unset")).then(|| visit.field("value"));
-    let value = typed
-        .map(|it| config_input::parse(&name, it, visit.is_interactive()))
-        .transpose();
+    let value = typed.map(|it| config_input::parse(&name, it)).transpose();
     let changes: Vec<_> = value
         .iter()
         .map(|it| config_change(&name, it.as_deref()))
         .collect();
     let impact = impact::of_config_change(client, ConfigScope::Topics(&[&topic]), &changes).await;
     let next = link("/topic/configs", &[("topic", &topic)]);
-    let confirmation = Confirmation::new("Change the config", next.clone(), impact).mandatory();
+    let confirmation = Confirmation::new("Change the config", next.clone(), impact);
 
     Ok(confirmation.plan(async move {
         let outcome = match value {

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use ottla_admin_client::configs::humanize;
-use ottla_admin_client::queues::accounting::{Accounting, NOT_COUNTED};
+use ottla_admin_client::queues::accounting::Accounting;
 use ottla_admin_client::queues::risks::{Risks, find_risks};
 use ottla_admin_client::queues::survey::retention_warning;
 use ottla_admin_client::queues::{
@@ -94,7 +94,7 @@ async fn describe_all(client: &mut Client, rows: &mut [Row], warnings: &mut Vec<
                 warnings.extend(problems(&queue).take(1));
                 row.members = Some(queue.members);
                 row.totals = Some(Totals::of(&queue.partitions));
-                row.discarded = Accounting::of(&queue.partitions).map(|it| it.discarded());
+                row.discarded = Some(Accounting::of(&queue.partitions).discarded());
                 row.holds_retention = queue.partitions.iter().any(|it| it.holds_retention);
             }
             // The queue was deleted meanwhile.
@@ -170,9 +170,7 @@ fn advice(queue: &Queue, risks: &Risks) -> Markup {
 }
 
 fn outcomes(queue: &Queue, pending: i64) -> Markup {
-    let Some(accounting) = Accounting::of(&queue.partitions) else {
-        return html! { p.quiet { (show::with_code(&show::sentence(NOT_COUNTED))) } };
-    };
+    let accounting = Accounting::of(&queue.partitions);
     let rows = html! {
         @for (label, records) in accounting.rows(pending) { tr { td { (label) } td.num { (count(records)) } } }
     };
@@ -243,10 +241,9 @@ pub(crate) async fn redrive<'a>(visit: &'a PageRequest, client: &'a mut Client) 
     let name = visit.field("group");
     let plan = Plan::new(client, name, None).await?;
     let mut impact = plan.impact(client).await;
-    if visit.is_interactive() {
-        let effects = plan.side_effects(client).await;
-        impact.warnings.extend(effects.warnings);
-    }
+    impact
+        .warnings
+        .extend(plan.side_effects(client).await.warnings);
     let details = html! { p { "They return to their partitions, where plain consumers also see them again. Letters that arrive before you confirm are sent too." } };
     let next = link("/queue", &[("group", name)]);
     let confirmation = Confirmation::new("Redrive", next.clone(), impact).with_details(details);

@@ -345,7 +345,7 @@ fn create_dialog(visit: &PageRequest) -> Markup {
 }
 
 /// Parses lines of `name=value`, whose values may have units.
-fn parse_configs(text: &str, needs_unit: bool) -> Result<Vec<(String, String)>, String> {
+fn parse_configs(text: &str) -> Result<Vec<(String, String)>, String> {
     let parse = |line: &str| {
         let (name, typed) = line
             .split_once('=')
@@ -356,7 +356,7 @@ fn parse_configs(text: &str, needs_unit: bool) -> Result<Vec<(String, String)>, 
                 "{name} is not a topic config. Did you mean {known}?"
             ));
         }
-        let value = config_input::parse(&name, typed, needs_unit)?;
+        let value = config_input::parse(&name, typed)?;
         Ok((name, value))
     };
     let lines = text.lines().filter(|line| !line.trim().is_empty());
@@ -365,12 +365,10 @@ fn parse_configs(text: &str, needs_unit: bool) -> Result<Vec<(String, String)>, 
 
 /// Returns the configs of the create form. A config may be set only once.
 fn requested_configs(visit: &PageRequest) -> Result<Vec<CreatableTopicConfig>, Failure> {
-    let needs_unit = visit.is_interactive();
-    let mut typed = visit.read("configs", |it| parse_configs(it, needs_unit))?;
+    let mut typed = visit.read("configs", parse_configs)?;
     let retention = visit.field("retention").trim();
     if !retention.is_empty() {
-        let value =
-            config_input::parse(RETENTION, retention, needs_unit).map_err(Failure::Usage)?;
+        let value = config_input::parse(RETENTION, retention).map_err(Failure::Usage)?;
         typed.push((RETENTION.to_owned(), value));
     }
     if visit.has("compacted") {

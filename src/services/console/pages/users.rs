@@ -66,8 +66,7 @@ pub(crate) async fn set<'a>(visit: &'a PageRequest, client: &'a mut Client) -> P
     let (name, password) = (visit.read("user", value::user)?, visit.field("password"));
     let impact = impact::of_password_change(client, &name).await;
     let confirmation = Confirmation::new("Set the password", "/users".to_owned(), impact)
-        .with_details(password_input())
-        .mandatory();
+        .with_details(password_input());
 
     Ok(confirmation.plan(async move {
         if password.is_empty() {

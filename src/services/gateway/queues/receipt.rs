@@ -7,7 +7,7 @@ pub(super) fn new_holder() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
 
-/// Identifies a delivered record and its lock holder, which is the member on an older broker.
+/// Identifies a delivered record and its lock holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Receipt<'a> {
     pub(super) topic: &'a str,

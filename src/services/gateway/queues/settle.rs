@@ -154,21 +154,19 @@ pub(crate) async fn settle(
     let mut outcomes = BTreeMap::new();
     for (batch, result) in batches.into_iter().zip(results) {
         for (index, receipt) in batch.iter().enumerate() {
-            outcomes.insert(*receipt, outcome(&result, index, batch.len()));
+            outcomes.insert(*receipt, outcome(&result, index));
         }
     }
     respond(&receipts, &outcomes, warnings)
 }
 
-/// Returns the [`delivery_outcome`] of one of a request's `count` deliveries.
-fn outcome(result: &AcknowledgeResult, index: usize, count: usize) -> ApiResult<i8> {
+/// Returns the [`delivery_outcome`] of one of a request's deliveries.
+fn outcome(result: &AcknowledgeResult, index: usize) -> ApiResult<i8> {
     let response = result.as_ref().map_err(|error| ApiError::from(&**error))?;
     if let Some(outcome) = response.outcomes.get(index) {
         return Ok(*outcome);
     }
     match response.error_code {
-        // An older broker fails all deliveries if one is stale, and does not report which.
-        ErrorCode::INVALID_RECORD_STATE if count > 1 => Err(not_held()),
         ErrorCode::INVALID_RECORD_STATE
         | ErrorCode::SHARE_SESSION_NOT_FOUND
         | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Ok(delivery_outcome::NOT_HELD),

@@ -44,17 +44,6 @@ enum Position {
     },
 }
 
-/// What to do if the source has deleted the batch to compare.
-#[derive(Clone, Copy, Default)]
-pub(super) enum OnDoubt {
-    #[default]
-    Hold,
-    /// The cluster version allows no hold, so the mirror waits, unless the batch has passed this retention.
-    Wait { retention_ms: Option<i64> },
-    /// Delete the records, as cluster version 16 does in a repartition topic.
-    Follow,
-}
-
 struct OpenTransaction {
     epoch: ProducerEpoch,
     /// A time at which the source still had one of its records. Compaction keeps the marker for
@@ -78,7 +67,8 @@ pub(super) struct Cursor {
     is_stale: bool,
     /// Whether the mirror has had a hold. It may have been released since.
     pub(super) may_hold: bool,
-    pub(super) on_doubt: OnDoubt,
+    /// A planted bug.
+    pub(super) omits_holds: bool,
     pub(super) source_start: Option<Offset>,
     source_end: Offset,
     source_epoch: i32,
@@ -347,24 +337,13 @@ impl Cursor {
             return Ok(());
         }
 
-        let age_ms = fetched.asked_at.0.saturating_sub(last.max_timestamp);
-        match self.on_doubt {
-            _ if self.records_end <= self.log_start => {}
-            OnDoubt::Follow => {}
-            OnDoubt::Wait { retention_ms } if retention_ms.is_some_and(|it| age_ms > it) => {}
-            OnDoubt::Wait { .. } => {
-                return Err(Fault::failed(format!(
-                    "the source deleted the records below offset {to} while the link was disconnected, so the mirror may have the only copy of some; to keep them and continue, run `ottla cluster upgrade`"
-                )));
-            }
-            OnDoubt::Hold => {
-                self.may_hold = true;
-                self.command(MirrorCommand::Hold(Hold {
-                    end: self.end.0,
-                    since: fetched.asked_at.0,
-                    log_start: self.log_start.0,
-                }));
-            }
+        if self.records_end > self.log_start && !self.omits_holds {
+            self.may_hold = true;
+            self.command(MirrorCommand::Hold(Hold {
+                end: self.end.0,
+                since: fetched.asked_at.0,
+                log_start: self.log_start.0,
+            }));
         }
         self.end_comparison();
         Ok(())

@@ -24,9 +24,9 @@ use tokio::time::timeout;
 
 use super::append::{self, COMMITS_AT_ONCE};
 use super::batches::Fetched;
-use super::cursor::{Cursor, OnDoubt};
+use super::cursor::Cursor;
 use super::fetch_session::FetchSession;
-use super::{holds, tombstones};
+use super::tombstones;
 use crate::environment::Environment;
 use crate::runtime::LinkRuntime;
 use crate::source::offsets::{
@@ -427,14 +427,7 @@ fn configure(environment: &Environment, assignment: &Assignment, cursor: &mut Cu
         .into_iter()
         .flatten();
     cursor.is_purged = assignment.source.topic.ends_with("-repartition") && limits.all(|it| it < 0);
-    cursor.on_doubt = match environment.has_source_records() {
-        _ if environment.has_flaw(Flaw::LinkHoldOmitted) => OnDoubt::Follow,
-        true => OnDoubt::Hold,
-        false if cursor.is_purged => OnDoubt::Follow,
-        false => OnDoubt::Wait {
-            retention_ms: holds::retention_ms(replica),
-        },
-    };
+    cursor.omits_holds = environment.has_flaw(Flaw::LinkHoldOmitted);
 }
 
 /// Returns `None` while the log has entries that are not applied.

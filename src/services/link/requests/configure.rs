@@ -116,7 +116,6 @@ pub(super) async fn create(
         has_registry,
     } = probe(environment, &name).await?;
     settings.sync_schemas.get_or_insert(has_registry);
-    let is_current = environment.has_source_records();
     let namespace = environment
         .read(|it| namespace_of(it, settings.tenant.as_deref().unwrap_or(DEFAULT_TENANT)))?;
     let defaults = Link {
@@ -127,10 +126,10 @@ pub(super) async fn create(
         syncs_configs: true,
         syncs_offsets: true,
         syncs_acls: true,
-        syncs_group_configs: is_current,
-        syncs_quotas: is_current,
-        expires_offsets: is_current,
-        offset_wait_seconds: if is_current { OFFSET_WAIT_SECONDS } else { 0 },
+        syncs_group_configs: true,
+        syncs_quotas: true,
+        expires_offsets: true,
+        offset_wait_seconds: OFFSET_WAIT_SECONDS,
         ..Default::default()
     };
     let link = with_settings(defaults, settings)?;
@@ -186,10 +185,6 @@ async fn survey(environment: &Environment, link: &Link) -> Result<(Outcome, bool
         outcome
             .warnings
             .extend(acls::missing_users(environment, link, &acls));
-    }
-    if !environment.has_source_records() {
-        let why = "group configs and quotas are not synced, and one unavailable mirror holds back all group offsets: run `ottla cluster upgrade`, and then turn those settings on with `ottla link alter`";
-        outcome.warnings.push(why.to_owned());
     }
     if link.schemas() == SchemaSync::On {
         Box::pin(schemas::check(environment, link, false)).await?;

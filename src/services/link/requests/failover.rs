@@ -13,7 +13,7 @@ use crate::handover::Step;
 use crate::handover::failover::Limits;
 use crate::promotion::checks::SHARED_PRODUCER_IDS;
 use crate::promotion::steps;
-use crate::{status, unmirrored};
+use crate::{local_topics, status};
 
 const GAP_MAX: i64 = 1 << 40;
 /// A mirror that was caught up this recently has a source that may still be running.
@@ -97,7 +97,7 @@ pub(super) async fn decide(
     } else {
         outcome.warnings = status.standing_warnings();
     }
-    let local = unmirrored::local_warning(environment, &link, |it| wanted.matches(it));
+    let local = local_topics::warning(environment, &link, |it| wanted.matches(it));
     outcome.warnings.extend(local);
 
     let highest = ProducerId(

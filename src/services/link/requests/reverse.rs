@@ -127,10 +127,6 @@ pub(super) async fn decide(
     };
 
     let mut link = reversed_link(link, before.is_none(), forward, &patterns)?;
-    if !environment.has_source_records() {
-        (link.syncs_group_configs, link.syncs_quotas) = (false, false);
-        (link.expires_offsets, link.offset_wait_seconds) = (false, 0);
-    }
     let mut outcome = Outcome {
         topics: copies.iter().map(|it| it.1.topic.clone()).collect(),
         ..Default::default()

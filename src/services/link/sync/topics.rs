@@ -187,11 +187,6 @@ pub(crate) async fn sync(
         problems,
         selected,
     } = discover(environment, link, client, source).await?;
-    if !environment.has_source_records() {
-        let new = topics.iter().map(|(name, ..)| (*name).to_owned());
-        let unmirrored = problems.keys().cloned().chain(new).collect();
-        *environment.runtime(&link.name).unmirrored.lock() = Some((Instant::now(), unmirrored));
-    }
     let listing = selected.into_iter().map(|(name, id)| {
         let cause = problems.get(&name).cloned();
         (name, Listed { id, cause })
@@ -433,16 +428,14 @@ fn creation(
                         topic.id,
                         mirror.clone().into(),
                     )));
-                    if metadata.has_source_records() {
-                        let (link, id) = (&mirror.link, &mirror.source_topic);
-                        let partitions = topic.partitions.try_into().unwrap_or(0);
-                        records.push(source_records::of_new_mirror(
-                            metadata,
-                            link,
-                            (local(name), id),
-                            partitions,
-                        ));
-                    }
+                    let (link, id) = (&mirror.link, &mirror.source_topic);
+                    let partitions = topic.partitions.try_into().unwrap_or(0);
+                    records.push(source_records::of_new_mirror(
+                        metadata,
+                        link,
+                        (local(name), id),
+                        partitions,
+                    ));
                 }
                 Err(why) => problems.push(format!("cannot create topic {name}: {why}")),
             }

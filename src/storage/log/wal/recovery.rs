@@ -112,7 +112,6 @@ pub fn replay(disk: &dyn Disk, journal: &Journal, flaws: Flaws) -> io::Result<Wa
 ///
 /// # Errors
 /// If a disk operation fails.
-#[doc(hidden)]
 pub fn incomplete_files(disk: &dyn Disk) -> io::Result<Vec<String>> {
     let (mut problems, mut epochs) = (Vec::new(), Vec::new());
     for name in FILES {

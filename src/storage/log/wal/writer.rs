@@ -98,7 +98,6 @@ impl Wal {
     }
 
     /// Returns the budget for [`Log::buffer_appends`](crate::Log::buffer_appends).
-    #[doc(hidden)]
     #[must_use]
     pub fn tails(&self) -> &Arc<TailBudget> {
         &self.tails
@@ -110,7 +109,6 @@ impl Wal {
     }
 
     /// Records each file's length in its header from now on, which cluster version 17 allows.
-    #[doc(hidden)]
     pub fn record_lengths(&self) {
         self.records_lengths.store(true, Ordering::Relaxed);
     }

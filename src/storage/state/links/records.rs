@@ -77,7 +77,6 @@ pub struct Link {
     #[prost(bool, tag = "18")]
     pub syncs_quotas: bool,
     /// The namespace of the tenant that it mirrors into.
-    #[doc(hidden)]
     #[prost(string, tag = "19")]
     pub namespace: String,
 }
@@ -173,7 +172,6 @@ pub struct Mirror {
 
 impl Link {
     /// Returns the name under which this cluster stores a topic or a group of the source.
-    #[doc(hidden)]
     #[must_use]
     pub fn stored<'a>(&self, name: &'a str) -> std::borrow::Cow<'a, str> {
         ottla_base::namespace::qualify(&self.namespace, name)

@@ -85,13 +85,7 @@ impl LinkRegistry {
         self.acls.get(link).into_iter().flatten()
     }
 
-    /// Iterates over the links that have added an ACL.
-    pub fn owners_of(&self, acl: &Acl) -> impl Iterator<Item = &str> {
-        self.owners_in("", acl)
-    }
-
     /// Like [`Self::owners_of`], for an ACL of the tenant with this namespace.
-    #[doc(hidden)]
     pub fn owners_in(&self, namespace: &str, acl: &Acl) -> impl Iterator<Item = &str> {
         self.acls
             .iter()

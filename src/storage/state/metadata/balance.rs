@@ -56,16 +56,12 @@ impl Planner<'_> {
         self.replace_dead_brokers();
         self.repair_racks();
         let needs_space = self.relieve_disks();
-        // Without marks, a leader that an operator has chosen would move back.
-        let moves_leaders = self.cluster.has_balancer_settings();
-        if moves_leaders {
-            self.spread_coordinators();
-        }
+        self.spread_coordinators();
         if !needs_space {
             self.even_out_replicas();
         }
         // Copies choose leaders too, so a scan between them would mostly be wasted.
-        if moves_leaders && self.moves.is_empty() && self.slots > 0 {
+        if self.moves.is_empty() && self.slots > 0 {
             self.spread_leaders();
         }
     }

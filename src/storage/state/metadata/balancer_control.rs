@@ -4,7 +4,7 @@ use ottla_base::ids::{PartitionId, PartitionIndex, TopicId};
 
 use super::balancer_settings::BalancerChange;
 use super::cluster_version::ClusterVersion;
-use super::error::{ControllerError, ErrorKind};
+use super::error::ControllerError;
 use super::reassign::ReassignmentRequest;
 use super::record::Record;
 use super::state::ClusterMetadata;
@@ -37,20 +37,12 @@ impl ClusterMetadata {
     /// manual assignments of the `released` topics.
     ///
     /// # Errors
-    /// Fails if the cluster version is too low for a pause, or a topic does not exist.
+    /// Fails if a topic does not exist.
     pub fn decide_balancer_settings(
         &self,
         is_paused: Option<bool>,
         released: &[&str],
     ) -> Result<Vec<Record>, ControllerError> {
-        if is_paused.is_some() && !self.has_balancer_settings() {
-            let why = format!(
-                "This needs cluster version {}, but the cluster has {}: run `ottla cluster upgrade`.",
-                ClusterVersion::BROKER_HEALTH,
-                self.level
-            );
-            return Err(ControllerError::new(ErrorKind::Limit, why));
-        }
         let mut changes: Vec<_> = is_paused.map(BalancerChange::Paused).into_iter().collect();
         for name in released {
             let topic = self.find_partition(name, 0)?.topic;

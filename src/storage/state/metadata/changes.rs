@@ -232,7 +232,6 @@ impl ClusterMetadata {
     }
 
     /// Like [`Self::topics_changed_since`], but only the ACLs of one tenant count, or none.
-    #[doc(hidden)]
     #[must_use]
     pub fn topics_changed_for(
         &self,

@@ -5,7 +5,8 @@ use std::fmt;
 
 use crate::state_codec::{Reader, StateError};
 
-/// A cluster version. Each version includes all features of the lower versions.
+/// A cluster version. Each version includes all features of the lower versions. Only
+/// the versions that change how entries are applied or state is stored have a name here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterVersion(pub u32);
 
@@ -19,10 +20,6 @@ impl ClusterVersion {
     pub const COMPACTION: Self = Self(3);
     /// Adds users, ACLs, quotas and listeners to the controller's state.
     pub const SECURITY: Self = Self(4);
-    /// Brokers replicate over the framed append stream instead of gRPC. Adds no stored format.
-    pub const FRAMED_APPENDS: Self = Self(5);
-    /// Heartbeats carry only changes, and in a large cluster only neighbors exchange them.
-    pub const SPARSE_HEARTBEATS: Self = Self(6);
     /// Adds share groups and group configs.
     pub const QUEUES: Self = Self(7);
     /// Adds the schema registry and schema validation.
@@ -35,12 +32,6 @@ impl ClusterVersion {
     pub const RESTORE_POINTS: Self = Self(11);
     /// Adds the brokers' health and failure timeouts to heartbeats, and marks manual assignments.
     pub const BROKER_HEALTH: Self = Self(12);
-    /// Adds the outcomes of share groups' records, locks that move with the leadership, and the
-    /// configs that `ottla queue create` sets.
-    pub const QUEUE_OUTCOMES: Self = Self(13);
-    /// Adds `validateNewSchemas`, and the schemas and validation configs that earlier versions
-    /// cannot parse.
-    pub const SCHEMA_EXTENSIONS: Self = Self(14);
     /// Adds streams groups, delegation tokens, client metrics subscriptions, and the topic, group
     /// and broker configs that earlier versions do not know.
     pub const CLIENT_APIS: Self = Self(15);
@@ -49,17 +40,14 @@ impl ClusterVersion {
     /// Adds replicas that wait for their data directory, and the evidence of a reverted directory.
     pub const MISSING_REPLICAS: Self = Self(17);
     /// Adds a link's records of its source, its newer settings, and the holds of mirrors.
-    #[doc(hidden)]
     pub const SOURCE_RECORDS: Self = Self(17);
     /// Adds Iceberg tables.
-    #[doc(hidden)]
     pub const TABLES: Self = Self(17);
     /// Adds tenants and views.
-    #[doc(hidden)]
     pub const TENANTS: Self = Self(17);
-    /// Adds the AMQP port, and the ids of its subscriptions.
-    #[doc(hidden)]
-    pub const AMQP: Self = Self(17);
+    /// The lowest cluster version at which a broker serves clients. It migrates an older cluster to
+    /// this one.
+    pub const OLDEST_SERVED: Self = Self::MISSING_REPLICAS;
     /// The highest cluster version that this binary supports. The `next-level` test feature adds
     /// one to simulate a future release.
     pub const NEWEST: Self =

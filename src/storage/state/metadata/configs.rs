@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use ottla_base::ids::BrokerId;
 
-use super::cluster_version::ClusterVersion;
 use super::error::{ControllerError, ErrorKind};
 use super::record::{Record, Resource};
 use super::state::ClusterMetadata;
@@ -19,9 +18,6 @@ const TYPE_BROKER: i8 = 4;
 /// The broker config that marks a broker as draining. While it is `true`, the broker's replicas are
 /// moved to other brokers and the broker receives no new ones.
 pub const DRAIN: &str = "ottla.drain";
-/// The broker config that declares a broker permanently lost when set to `true`
-/// (`ottla cluster unsafe-recover --running`). The value is not stored.
-pub const DECLARE_LOST: &str = "ottla.given-up";
 /// The broker configs that throttle replication, in bytes per second. The controller stores only
 /// their cluster-wide defaults.
 pub const THROTTLE_RATES: [&str; 2] = [
@@ -225,9 +221,6 @@ impl ClusterMetadata {
         present: &Values,
         values: &Values,
     ) -> Result<(), ControllerError> {
-        self.check_queue_topic_configs(values)?;
-        self.check_schema_topic_configs(values)?;
-        self.check_version_of_configs(resource, values)?;
         let mut others = values.clone();
         if let Resource::Broker(broker) = resource
             && let Some(drain) = others.remove(DRAIN)
@@ -248,7 +241,7 @@ impl ClusterMetadata {
         if resource == Resource::AllBrokers {
             for name in THROTTLE_RATES {
                 if let Some(rate) = others.remove(name) {
-                    self.check_default_throttle(name, &rate)?;
+                    parse_throttle_rate(name, &rate)?;
                 }
             }
         }
@@ -269,26 +262,6 @@ impl ClusterMetadata {
                 self.check_default_policy(present, values)
             }
         }
-    }
-
-    /// Rejects the configs of cluster version 15 below it. An older release would ignore them, and
-    /// reject every later change to the resource.
-    pub(super) fn check_version_of_configs(
-        &self,
-        resource: Resource,
-        values: &Values,
-    ) -> Result<(), ControllerError> {
-        let (kind, is_new): (_, fn(&str) -> bool) = match resource {
-            Resource::Topic(_) => (ErrorKind::InvalidConfig, topic_config::needs_client_apis),
-            _ => (ErrorKind::InvalidRequest, |name| {
-                let of_topics = topic_config::find_by_broker_name(name);
-                broker_config::find(name).is_some()
-                    || of_topics.is_some_and(|it| topic_config::needs_client_apis(it.name))
-            }),
-        };
-        let mut new = values.keys().filter(|name| is_new(name));
-        new.try_for_each(|name| self.level.require(ClusterVersion::CLIENT_APIS, name))
-            .map_err(|why| ControllerError::new(kind, why))
     }
 
     /// Validates the configs of [`broker_config`] among `values`.
@@ -324,20 +297,6 @@ impl ClusterMetadata {
                 .check_reachable()
             }
         }
-    }
-
-    /// An older release would ignore the rate, and reject every later change to the defaults.
-    fn check_default_throttle(&self, name: &str, rate: &str) -> Result<(), ControllerError> {
-        if self.level < ClusterVersion::DEFAULT_THROTTLE {
-            let message = format!(
-                "A cluster-wide default for {name} needs cluster version {}, but this cluster has \
-                 {}: run `ottla cluster upgrade`, or set it on each broker.",
-                ClusterVersion::DEFAULT_THROTTLE,
-                self.level
-            );
-            return Err(ControllerError::new(ErrorKind::InvalidRequest, message));
-        }
-        parse_throttle_rate(name, rate).map(drop)
     }
 }
 

@@ -44,7 +44,6 @@ pub struct ControllerError {
 
 impl ControllerError {
     /// Creates an error.
-    #[doc(hidden)]
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self {
             kind,

@@ -55,8 +55,7 @@ impl ClusterMetadata {
     }
 
     /// Returns whether links store what they know about their sources.
-    #[must_use]
-    pub fn has_source_records(&self) -> bool {
+    fn has_source_records(&self) -> bool {
         self.level >= ClusterVersion::SOURCE_RECORDS
     }
 

@@ -61,7 +61,6 @@ impl ClusterMetadata {
     }
 
     /// Like [`Self::holders`], but does not allocate.
-    #[doc(hidden)]
     pub fn iter_holders(&self, partition: PartitionId) -> impl Iterator<Item = BrokerId> {
         let moving = self.moving.get(&partition);
         self.reported_replicas(partition)
@@ -79,7 +78,6 @@ impl ClusterMetadata {
 
     /// Caps `min.insync.replicas` at the replication factor. During a reassignment, that is the lower
     /// of the old and the new one, because added replicas do not vote yet.
-    #[doc(hidden)]
     #[must_use]
     pub fn required_replicas(&self, partition: PartitionId, configured: usize) -> usize {
         let before = (self.moving.get(&partition)).and_then(|it| it.original_replicas.as_deref());

@@ -19,28 +19,23 @@ pub type ReplicaLogs = BTreeMap<BrokerId, (Option<LogId>, Vec<BTreeSet<ReplicaId
 
 impl ClusterMetadata {
     /// Returns whether replicas wait for their directory at this cluster version.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn keeps_missing_replicas(&self) -> bool {
+    pub(super) fn keeps_missing_replicas(&self) -> bool {
         self.level >= ClusterVersion::MISSING_REPLICAS
     }
 
     /// Returns the epoch of a broker's registered directory.
-    #[doc(hidden)]
     #[must_use]
     pub fn directory_epoch(&self, broker: BrokerId) -> u64 {
         self.missing.epochs.get(&broker).copied().unwrap_or(0)
     }
 
     /// Returns whether a partition's replica on `broker` is missing.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_missing(&self, partition: PartitionId, broker: BrokerId) -> bool {
         self.missing_replica(partition, broker).is_some()
     }
 
     /// Returns a partition's replica on `broker`, if it is missing.
-    #[doc(hidden)]
     #[must_use]
     pub fn missing_replica(
         &self,
@@ -51,7 +46,6 @@ impl ClusterMetadata {
     }
 
     /// Returns the missing replicas of a broker.
-    #[doc(hidden)]
     pub fn missing_on(
         &self,
         broker: BrokerId,
@@ -61,7 +55,6 @@ impl ClusterMetadata {
     }
 
     /// Returns the number of a broker's missing replicas.
-    #[doc(hidden)]
     #[must_use]
     pub fn missing_count(&self, broker: BrokerId) -> usize {
         self.missing.by_broker.get(&broker).map_or(0, |it| it.len())
@@ -75,7 +68,6 @@ impl ClusterMetadata {
     /// Returns the records that register `directory` in place of a broker's present one, which was
     /// last seen with the write count `departed_count`. The controller replica is replaced, by one that
     /// is newer than the directory's own, which a mistaken recovery may have taken from this cluster.
-    #[doc(hidden)]
     #[must_use]
     pub fn decide_directory(
         &self,
@@ -101,7 +93,6 @@ impl ClusterMetadata {
 
     /// Like [`Self::decide_directory`], for another copy of the registered directory. It keeps its
     /// controller replica.
-    #[doc(hidden)]
     #[must_use]
     pub fn decide_epoch(
         &self,
@@ -121,7 +112,6 @@ impl ClusterMetadata {
     /// Returns whether the replicas that are online and not missing have every acknowledged record.
     /// They do if they are at least half of each possible set of voters. If the partition
     /// [may have other voters](Self::may_have_other_voters), the `logs` must agree.
-    #[doc(hidden)]
     pub fn others_have_all(
         &self,
         partition: PartitionId,
@@ -135,7 +125,6 @@ impl ClusterMetadata {
 
     /// Returns whether a partition's replicas have ever changed. The metadata does not show how far
     /// the membership has got, and a canceled reduction does not even leave a pending reassignment.
-    #[doc(hidden)]
     #[must_use]
     pub fn may_have_other_voters(&self, partition: PartitionId) -> bool {
         self.founders.contains_key(&partition) || self.moving.contains_key(&partition)
@@ -167,7 +156,6 @@ impl ClusterMetadata {
     }
 
     /// Like [`Self::others_have_all`], but only for the voters from before a pending reassignment.
-    #[doc(hidden)]
     pub fn others_may_have_all(
         &self,
         partition: PartitionId,
@@ -190,7 +178,6 @@ impl ClusterMetadata {
 
     /// Returns whether a reassignment must pause, because most of its targets are on brokers with
     /// missing replicas. Those may run on a temporary directory, which would get the only copies.
-    #[doc(hidden)]
     #[must_use]
     pub fn awaits_directories(&self, partition: PartitionId) -> bool {
         let targets = self.replicas(partition).unwrap_or_default();
@@ -200,7 +187,6 @@ impl ClusterMetadata {
     }
 
     /// Returns whether one replica of a partition is missing, and no voter has been lost besides.
-    #[doc(hidden)]
     #[must_use]
     pub fn lacks_only_one_replica(&self, partition: PartitionId) -> bool {
         self.missing_of(partition).count() == 1
@@ -209,7 +195,6 @@ impl ClusterMetadata {
 
     /// Returns the records that replace the missing replicas of `partitions` on `broker`. The caller
     /// knows that other replicas have every acknowledged record.
-    #[doc(hidden)]
     pub fn decide_rebuild(
         &self,
         broker: BrokerId,
@@ -221,7 +206,6 @@ impl ClusterMetadata {
     }
 
     /// Returns the partitions with missing replicas that wait only for `brokers`.
-    #[doc(hidden)]
     pub fn waiting_for(&self, is_listed: impl Fn(BrokerId) -> bool) -> BTreeSet<PartitionId> {
         let all = self.missing.by_broker.values().flat_map(|it| it.keys());
         all.copied()
@@ -231,7 +215,6 @@ impl ClusterMetadata {
 
     /// Returns the records that replace all missing replicas of `partitions`, and recover each from
     /// its longest log.
-    #[doc(hidden)]
     #[must_use]
     pub fn decide_accept_loss(&self, partitions: &BTreeSet<PartitionId>) -> Vec<Record> {
         let missing = |id: &PartitionId| {
@@ -247,7 +230,6 @@ impl ClusterMetadata {
 
     /// Returns the records that declare the directories lost that only `partitions` wait for. A
     /// registered directory is never declared lost, although its id may be that of a lost copy.
-    #[doc(hidden)]
     #[must_use]
     pub fn decide_directories_lost(&self, partitions: &BTreeSet<PartitionId>) -> Vec<Record> {
         let (mut lost, mut needed) = (BTreeSet::new(), BTreeSet::new());

@@ -20,7 +20,6 @@ static NO_ACCESS: LazyLock<Access> = LazyLock::new(|| Access {
 static NO_SCHEMAS: LazyLock<Arc<SchemaStore>> = LazyLock::new(Arc::default);
 
 /// A topic or a view, as consumers see it.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Readable<'a> {
     /// The id that clients see.
@@ -59,7 +58,6 @@ fn within<'a, T, I: Iterator<Item = T>>(
         .chain(second.into_iter().flatten())
 }
 
-#[doc(hidden)]
 impl Record {
     /// Returns the record that changes a tenant's users, ACLs or quotas.
     #[must_use]
@@ -80,7 +78,6 @@ impl Record {
     }
 }
 
-#[doc(hidden)]
 impl ClusterMetadata {
     /// Returns the tenants and views.
     #[must_use]
@@ -114,7 +111,6 @@ impl ClusterMetadata {
     }
 
     /// Returns the subject `TOPIC-key` or `TOPIC-value` in a topic's context, if it has a version.
-    #[doc(hidden)]
     #[must_use]
     pub fn subject_of_topic(&self, namespace: &str, topic: &str, is_key: bool) -> Option<String> {
         let stored = self.topic(&qualify(namespace, topic));

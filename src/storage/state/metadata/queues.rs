@@ -6,14 +6,11 @@ use ottla_base::ids::TopicId;
 use ottla_base::namespace::{local, namespace_of};
 use ottla_protocol::value::Text;
 
-use super::cluster_version::ClusterVersion;
 use super::error::{ControllerError, ErrorKind};
 use super::queue_registry::{GroupSettings, QueueChange, QueueRegistry, Subscription};
 use super::record::Record;
 use super::state::ClusterMetadata;
-use crate::group_config::{self, ASSIGNMENT_MODE, RETENTION_HOLD, STRICT_RECORD_LIMIT};
 use crate::tenants::Limit;
-use crate::topic_config::{DEAD_LETTER_ENABLE, RETENTION_QUEUES, Values, WAIT_FOR_QUEUES};
 
 /// The maximum length of the ID of a share group, or of any group that has configs. The ID is part
 /// of every log entry that acknowledges records.
@@ -30,68 +27,15 @@ impl ClusterMetadata {
         &self.queues
     }
 
-    /// Checks that the cluster version supports share groups and group configs.
-    ///
-    /// # Errors
-    /// Returns a message that names the fix.
-    pub fn check_queues_enabled(&self) -> Result<(), String> {
-        if self.level >= ClusterVersion::QUEUES {
-            return Ok(());
-        }
-        Err(format!(
-            "Share groups and their configs need cluster version {}, but this cluster has {}: run \
-             `ottla cluster upgrade`.",
-            ClusterVersion::QUEUES,
-            self.level
-        ))
-    }
-
-    /// Checks that the cluster has [`ClusterVersion::QUEUE_OUTCOMES`], which `feature` needs.
-    ///
-    /// # Errors
-    /// Returns a message that names the fix.
-    pub fn check_queue_outcomes_enabled(&self, feature: &str) -> Result<(), String> {
-        self.level.require(ClusterVersion::QUEUE_OUTCOMES, feature)
-    }
-
-    fn check_newer_configs(&self, values: &Values, names: &[&str]) -> Result<(), ControllerError> {
-        let mut set = names.iter().filter(|name| values.contains_key(**name));
-        set.try_for_each(|name| self.check_queue_outcomes_enabled(name))
-            .map_err(|why| ControllerError::new(ErrorKind::InvalidConfig, why))
-    }
-
-    /// Rejects the topic configs that brokers of a lower cluster version do not know.
-    pub(super) fn check_queue_topic_configs(&self, values: &Values) -> Result<(), ControllerError> {
-        self.check_newer_configs(values, &[RETENTION_QUEUES])?;
-        if !values.contains_key(DEAD_LETTER_ENABLE) && !values.contains_key(WAIT_FOR_QUEUES) {
-            return Ok(());
-        }
-        self.check_queues_enabled()
-            .map_err(|why| ControllerError::new(ErrorKind::InvalidConfig, why))
-    }
-
     /// Returns the record that replaces a group's configs, which the caller has validated.
     ///
     /// # Errors
-    /// Fails if too many groups have configs, or if a config needs a higher cluster version.
+    /// Fails if too many groups have configs.
     pub fn decide_group_configs(
         &self,
         group: &Text,
         settings: GroupSettings,
     ) -> Result<Vec<Record>, ControllerError> {
-        let newer = [ASSIGNMENT_MODE, RETENTION_HOLD, STRICT_RECORD_LIMIT];
-        self.check_newer_configs(&settings.values, &newer)?;
-        let mut names = settings.values.keys();
-        if let Some(name) = names.find(|name| group_config::needs_client_apis(name)) {
-            let enabled = self.level.require(ClusterVersion::CLIENT_APIS, name);
-            enabled.map_err(|why| ControllerError::new(ErrorKind::InvalidConfig, why))?;
-        }
-        if settings.values.contains_key(group_config::SUBSCRIPTION_ID) {
-            let enabled = self
-                .level
-                .require(ClusterVersion::AMQP, group_config::SUBSCRIPTION_ID);
-            enabled.map_err(|why| ControllerError::new(ErrorKind::InvalidConfig, why))?;
-        }
         let present = self.queues.settings(group);
         if present.map_or(settings.values.is_empty(), |it| *it == settings) {
             return Ok(Vec::new());

@@ -256,13 +256,10 @@ pub enum Record {
     /// A cluster link or a mirror has changed.
     Link(LinkChange),
     /// A broker's data directory has changed, or was given up.
-    #[doc(hidden)]
     Directory(DirectoryChange),
     /// An Iceberg table has changed.
-    #[doc(hidden)]
     Table(TableChange),
     /// A tenant or a view was changed.
-    #[doc(hidden)]
     Tenant(TenantChange),
 }
 

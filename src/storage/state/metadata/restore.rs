@@ -180,7 +180,6 @@ impl ClusterMetadata {
     /// # Errors
     /// Returns the reason and the fix.
     pub fn check_restore(&self, backup: &Self) -> Result<(), ControllerError> {
-        self.check_storage_enabled().map_err(refused)?;
         if backup.level > self.level {
             return Err(refused(format!(
                 "The backup has cluster version {}, but this cluster has {}: run `ottla cluster \
@@ -397,7 +396,6 @@ impl ClusterMetadata {
         is_alive: &dyn Fn(BrokerId) -> bool,
         avoided: &BTreeSet<BrokerId>,
     ) -> Result<Vec<Record>, ControllerError> {
-        self.check_storage_enabled().map_err(refused)?;
         self.check_not_restoring()?;
         check_new_name(copy.name)?;
         if is_internal(copy.name) {

@@ -6,13 +6,12 @@ use super::cluster_version::ClusterVersion;
 use super::error::{ControllerError, ErrorKind};
 use super::names::is_internal;
 use super::state::ClusterMetadata;
-use crate::tables::{Table, TableChange, TableConfig, TableRegistry, is_table_config};
+use crate::tables::{Table, TableChange, TableConfig, TableRegistry};
 use crate::tenants::Limit;
 use crate::topic_config::Values;
 
 impl ClusterMetadata {
     /// Returns the Iceberg tables.
-    #[doc(hidden)]
     #[must_use]
     pub const fn tables(&self) -> &TableRegistry {
         &self.tables
@@ -26,10 +25,6 @@ impl ClusterMetadata {
         values: &Values,
     ) -> Result<(), ControllerError> {
         let invalid = |why: String| ControllerError::new(ErrorKind::InvalidConfig, why);
-        let Some(config) = values.keys().find(|it| is_table_config(it)) else {
-            return Ok(());
-        };
-        (self.level.require(ClusterVersion::TABLES, config)).map_err(invalid)?;
         if TableConfig::of(present).is_enabled || !TableConfig::of(values).is_enabled {
             return Ok(());
         }
@@ -42,8 +37,7 @@ impl ClusterMetadata {
             format!("The internal topic {name} cannot have a table.")
         } else if let Some((broker, _)) = without_feature {
             format!(
-                "Broker {broker} has not reported that it can write tables. Run a package, or a \
-                 build with `--features tables`, on every broker."
+                "Broker {broker} has not reported that it can write tables. Start it, or upgrade it."
             )
         } else if self.broker_count() > 1 && !self.storage.is_configured() {
             "The tables of a cluster need an object store. Set storage.url on every broker.".into()

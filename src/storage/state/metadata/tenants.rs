@@ -23,7 +23,6 @@ pub(super) fn refused(why: impl Into<String>) -> ControllerError {
     ControllerError::new(ErrorKind::Limit, why)
 }
 
-#[doc(hidden)]
 impl ClusterMetadata {
     /// Decides the creation of a tenant.
     ///
@@ -33,9 +32,6 @@ impl ClusterMetadata {
         &self,
         mut settings: TenantSettings,
     ) -> Result<Vec<Record>, ControllerError> {
-        self.level
-            .require(ClusterVersion::TENANTS, "A tenant")
-            .map_err(refused)?;
         self.check_not_restoring()?;
         let name = settings.name();
         if self.tenants.named(name).is_some() {

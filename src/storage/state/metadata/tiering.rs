@@ -13,7 +13,7 @@ use super::state::ClusterMetadata;
 use super::storage::{
     DeletedTopic, DirectoryOrigin, HistoryChange, StorageChange, StorageState, TopicChange,
 };
-use crate::topic_config::tiering::{self, BACKUP_ENABLE};
+use crate::topic_config::tiering::{self};
 use crate::topic_config::{InvalidConfig, Values, parts};
 
 fn invalid(why: impl Into<String>) -> ControllerError {
@@ -47,50 +47,16 @@ impl ClusterMetadata {
         &self.storage
     }
 
-    /// Checks that the cluster version supports an object store.
-    ///
-    /// # Errors
-    /// Returns a message that names the fix.
-    pub fn check_storage_enabled(&self) -> Result<(), String> {
-        if self.level >= ClusterVersion::STORAGE {
-            return Ok(());
-        }
-        Err(format!(
-            "Tiered storage and backups need cluster version {}, but this cluster has {}: run \
-             `ottla cluster upgrade`.",
-            ClusterVersion::STORAGE,
-            self.level
-        ))
-    }
-
     /// Returns whether the cluster version has leases, ledgers and restore points.
     #[must_use]
     pub fn has_restore_points(&self) -> bool {
         self.level >= ClusterVersion::RESTORE_POINTS
     }
 
-    /// Checks that the cluster version has restore points, which `feature` needs.
-    ///
-    /// # Errors
-    /// Returns a message that names the fix.
-    pub fn check_restore_points(&self, feature: &str) -> Result<(), String> {
-        if self.has_restore_points() {
-            return Ok(());
-        }
-        Err(format!(
-            "{feature} needs cluster version {}, but this cluster has {}: run `ottla cluster upgrade`",
-            ClusterVersion::RESTORE_POINTS,
-            self.level
-        ))
-    }
-
     /// Returns the index of the last entry that a backup of the controller must contain.
     #[must_use]
     pub fn version_to_back_up(&self) -> u64 {
-        match self.has_restore_points() {
-            true => self.storage.history.changed,
-            false => self.version().0,
-        }
+        self.storage.history.changed
     }
 
     /// Returns the ids of the brokers' data directories, as the storage history records them.
@@ -191,12 +157,8 @@ impl ClusterMetadata {
         present: &Values,
         values: &Values,
     ) -> Result<(), ControllerError> {
-        if values.contains_key(BACKUP_ENABLE) {
-            self.check_storage_enabled().map_err(invalid)?;
-        }
         if tiering::is_enabled(values) {
             let disabled = |fix: &str| invalid(format!("{} {fix}", InvalidConfig::Tiered));
-            self.check_storage_enabled().map_err(|fix| disabled(&fix))?;
             if !self.storage.is_configured() {
                 return Err(disabled("Set storage.url on every broker."));
             }

@@ -9,7 +9,7 @@ use super::copysets::{Copysets, Fitness};
 use super::error::{ControllerError, ErrorKind};
 use super::limits::{Growth, request_too_large};
 use super::names::{check_new_name, collision_key};
-use super::record::{Record, Resource, Topic};
+use super::record::{Record, Topic};
 use super::state::{ClusterMetadata, PARTITIONS_PER_REQUEST_MAX};
 use crate::tenants::Limit;
 use crate::topic_config;
@@ -177,9 +177,6 @@ impl ClusterMetadata {
         self.check_name_is_free(&new.name, taken)?;
         self.check_not_restoring()?;
         let configs = check_new_configs(&new.configs)?;
-        self.check_queue_topic_configs(&configs)?;
-        self.check_schema_topic_configs(&configs)?;
-        self.check_version_of_configs(Resource::Topic(new.id), &configs)?;
         self.check_tiering(&new.name, &Values::new(), &configs)?;
         self.check_table_configs((new.id, &new.name), &Values::new(), &configs)?;
         let brokers = if new.assignments.is_empty() {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use ottla_base::ids::TopicId;
 use ottla_base::namespace::{local, namespace_of};
 
-use super::cluster_version::ClusterVersion;
 use super::error::{ControllerError, ErrorKind};
 use super::names::{check_new_name, is_internal};
 use super::record::Record;
@@ -21,7 +20,6 @@ use crate::topic_config::{self, Values};
 const VIEWS_PER_TENANT_MAX: usize = 1_000;
 const COMPACTED: &str = "a reader would keep a value whose successor the filter hides";
 
-#[doc(hidden)]
 impl ClusterMetadata {
     /// Decides the creation of a view or an offer, or the acceptance of an offer.
     ///
@@ -32,9 +30,6 @@ impl ClusterMetadata {
         view: View,
         is_compacted: bool,
     ) -> Result<Record, ControllerError> {
-        self.level
-            .require(ClusterVersion::TENANTS, "A view")
-            .map_err(refused)?;
         self.check_not_restoring()?;
         check_new_name(&view.name)?;
         if is_internal(&view.name) || is_internal(&view.source_name) {

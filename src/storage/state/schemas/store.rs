@@ -133,7 +133,6 @@ impl SchemaStore {
     }
 
     /// Returns the number of the last such version.
-    #[doc(hidden)]
     #[must_use]
     pub fn last_version_with(&self, subject: &str, id: i32) -> Option<i32> {
         let (context, subject) = (Name::from(context_of(subject)), Name::from(subject));
@@ -252,7 +251,6 @@ impl SchemaStore {
     }
 
     /// Like [`Self::has_space_for`], with a limit of `bytes`.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_space_within(&self, change: &SchemaChange, bytes: usize) -> bool {
         let added = match change {

@@ -13,9 +13,6 @@ pub const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 /// The name of the topic config that includes a compacted topic in backups.
 pub const BACKUP_ENABLE: &str = "ottla.backup.enable";
 
-pub(super) const COPY_LAG_BYTES: &str = "remote.copy.lag.bytes";
-pub(super) const COPY_LAG_MS: &str = "remote.copy.lag.ms";
-
 /// The default of `retention.ms`.
 pub(super) const DEFAULT_RETENTION_MS: &str = "604800000";
 /// The local retention that means the same as the total retention.
@@ -162,7 +159,7 @@ mod tests {
         ] {
             let configs = [
                 (REMOTE_ENABLE, "true"),
-                (COPY_LAG_MS, "700000000"),
+                ("remote.copy.lag.ms", "700000000"),
                 ("local.retention.ms", local),
             ];
             let topic = Values::from(configs.map(|(name, it)| (name.to_owned(), it.to_owned())));

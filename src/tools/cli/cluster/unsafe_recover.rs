@@ -4,25 +4,18 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use ottla_admin_client::cluster_status::{
-    BROKER_RESOURCE, fetch_health, list_reassignments, partitions,
-};
-use ottla_admin_client::configs::SET;
 use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::counted;
 use ottla_base::ids::BrokerId;
 use ottla_broker::unsafe_recover::{NamedPartition, RecoveryPlan, recover_without};
 use ottla_cli_common::connect::{Connect, Failure, Format, finish};
 use ottla_cli_common::exit::Exit;
-use ottla_cli_common::json::with_deprecated_keys;
 use ottla_cli_common::output::{print_json, print_table, print_text};
 use ottla_cli_common::{connect, notice, value};
 use ottla_client::{Client, ClientError};
+use ottla_protocol::messages::OttlaDeclareBrokerLostRequest;
 use ottla_protocol::messages::admin::EndangeredPartition;
-use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-use ottla_protocol::messages::{IncrementalAlterConfigsRequest, OttlaDeclareBrokerLostRequest};
-use ottla_state::metadata::configs::DECLARE_LOST;
-use ottla_state::metadata::loss_preview::{LossOutcome, ReplicaRoles};
+use ottla_state::metadata::loss_preview::LossOutcome;
 use serde_json::json;
 
 use crate::data_dir;
@@ -106,7 +99,7 @@ pub fn run(args: &Args) -> Exit {
         Ok(disk) => disk,
         Err(exit) => return exit,
     };
-    let [lost, reverted] = [&args.lost, &args.reverted].map(|ids| without(ids, &[]));
+    let [lost, reverted] = [&args.lost, &args.reverted].map(|ids| broker_ids(ids));
     match recover_without(&disk, (&lost, &reverted), args.apply) {
         Ok(plan) => match print(&plan, args.apply, args.format) {
             Ok(()) => Exit::Done,
@@ -124,10 +117,7 @@ pub fn run(args: &Args) -> Exit {
 async fn recover_running(args: &Args) -> Result<(), Failure> {
     let consent = Consent::given(!args.apply);
     let mut client = consent.connect(&args.connect).await?;
-    let outcomes = match declare_lost(&mut client, args, true).await? {
-        Some(outcomes) => outcomes,
-        None => estimate_outcomes(&mut client, &args.lost).await?,
-    };
+    let outcomes = declare_lost(&mut client, args, true).await?;
     let effect = format!("discard the records that only brokers {:?} have", args.lost);
     consent.review_effects(&mut client, [effect]).await?;
     if args.apply {
@@ -135,11 +125,10 @@ async fn recover_running(args: &Args) -> Result<(), Failure> {
     }
 
     if args.format == Format::Json {
-        let (refounded, gone) = partitions_as_json(&outcomes);
-        return print_json(&with_deprecated_keys(
-            json!({"applied": args.apply, "lost": args.lost, "recovered": refounded, "unrecoverable": gone}),
-            &[("recovered", "refounded"), ("unrecoverable", "gone")],
-        ));
+        let (recovered, gone) = partitions_as_json(&outcomes);
+        return print_json(
+            &json!({"applied": args.apply, "lost": args.lost, "recovered": recovered, "unrecoverable": gone}),
+        );
     }
     print_partition_outcomes(&outcomes)?;
     print_text(match args.apply {
@@ -156,49 +145,16 @@ async fn recover_running(args: &Args) -> Result<(), Failure> {
     })
 }
 
-/// Derives the outcomes from what older brokers report, which omits rebuilds and canceled
-/// reassignments.
-async fn estimate_outcomes(client: &mut Client, lost: &[i32]) -> Result<Outcomes, Failure> {
-    let health = fetch_health(client).await?;
-    // The health report omits the reassignments if its broker lags behind the controller.
-    let moving = list_reassignments(client).await?;
-    let mut all = health.leaderless;
-    all.extend(health.under_replicated);
-    if !moving.is_empty() {
-        // A partition that has lost only new replicas counts as healthy.
-        all.extend(partitions(client).await?);
-    }
-    let moving: BTreeMap<_, _> = moving
-        .into_iter()
-        .map(|it| ((it.topic, it.partition), (it.adding, it.removing)))
-        .collect();
-
-    let is_lost = |broker: BrokerId| lost.contains(&broker.0);
-    let outcomes = all.into_iter().filter_map(|it| {
-        let named = (it.topic, it.partition);
-        let (adding, removing) = moving.get(&named).cloned().unwrap_or_default();
-        let roles = ReplicaRoles {
-            targets: without(&it.replicas, &removing),
-            removing: without(&removing, &[]),
-            holders: without(&it.replicas, &adding),
-            lost_voters: 0,
-        };
-        Some((named, (roles.outcome(is_lost)?, roles.survivors(is_lost))))
-    });
-    Ok(outcomes.collect())
+fn broker_ids(brokers: &[i32]) -> Vec<BrokerId> {
+    brokers.iter().copied().map(BrokerId).collect()
 }
 
-fn without(brokers: &[i32], others: &[i32]) -> Vec<BrokerId> {
-    let brokers = brokers.iter().filter(|it| !others.contains(it));
-    brokers.copied().map(BrokerId).collect()
-}
-
-/// Returns the outcomes if this is a validation, and the controller can predict them.
+/// Returns the outcomes if this is a validation.
 async fn declare_lost(
     client: &mut Client,
     args: &Args,
     validate_only: bool,
-) -> Result<Option<Outcomes>, Failure> {
+) -> Result<Outcomes, Failure> {
     let mut endangered = None;
     for &broker_id in &args.lost {
         let previews = validate_only && args.lost.last() == Some(&broker_id);
@@ -208,13 +164,7 @@ async fn declare_lost(
             validate_only,
             preview_broker_ids: args.lost.iter().copied().filter(|_| previews).collect(),
         };
-        let response = match client.call_controller(&request).await {
-            Err(ClientError::Version { .. }) => {
-                declare_lost_by_config(client, args, validate_only).await?;
-                return Ok(None);
-            }
-            response => response?,
-        };
+        let response = client.call_controller(&request).await?;
         let what = format!("declaring broker {broker_id} lost");
         ClientError::check(
             &what,
@@ -228,36 +178,7 @@ async fn declare_lost(
         let survivors = it.survivors.into_iter().map(BrokerId).collect();
         (named, (LossOutcome::from_code(it.outcome), survivors))
     };
-    Ok(endangered.map(|all| all.into_iter().map(entry).collect()))
-}
-
-async fn declare_lost_by_config(
-    client: &mut Client,
-    args: &Args,
-    validate_only: bool,
-) -> Result<(), Failure> {
-    // A 0.1.0 broker takes the request as a pseudo-config.
-    let resource = |broker: &i32| AlterConfigsResource {
-        resource_type: BROKER_RESOURCE,
-        resource_name: broker.to_string().into(),
-        configs: vec![AlterableConfig {
-            name: DECLARE_LOST.into(),
-            config_operation: SET,
-            value: Some("true".into()),
-        }],
-    };
-    let resources = args.lost.iter().map(resource).collect();
-    let response = client
-        .call_controller(&IncrementalAlterConfigsRequest {
-            resources,
-            validate_only,
-        })
-        .await?;
-    for it in response.responses {
-        let what = format!("declaring broker {} lost", it.resource_name);
-        ClientError::check(&what, it.error_code, it.error_message.as_deref())?;
-    }
-    Ok(())
+    Ok(endangered.into_iter().flatten().map(entry).collect())
 }
 
 fn ids(brokers: &[BrokerId]) -> String {
@@ -342,7 +263,6 @@ fn partitions_as_json(outcomes: &Outcomes) -> (Vec<serde_json::Value>, Vec<serde
             continue;
         }
         entry["surviving_replicas"] = json!(numbers(left));
-        let mut entry = with_deprecated_keys(entry, &[("surviving_replicas", "left_on")]);
         if *outcome != LossOutcome::Recovered {
             entry["warning"] = json!(describe(*outcome));
         }
@@ -356,17 +276,9 @@ fn numbers(brokers: &[BrokerId]) -> Vec<i32> {
 }
 
 fn as_json(plan: &RecoveryPlan, applied: bool) -> serde_json::Value {
-    let (refounded, gone) = partitions_as_json(&outcomes_of(plan));
-    with_deprecated_keys(
-        json!({"applied": applied, "cluster_id": plan.cluster_id, "broker": plan.me.0,
+    let (recovered, gone) = partitions_as_json(&outcomes_of(plan));
+    json!({"applied": applied, "cluster_id": plan.cluster_id, "broker": plan.me.0,
            "last_term": plan.last.map(|last| last.term.0), "last_index": plan.last.map(|last| last.index.0),
            "lost": numbers(&plan.lost), "survivors": numbers(&plan.left), "intact": plan.whole,
-           "recovered": refounded, "unrecoverable": gone}),
-        &[
-            ("recovered", "refounded"),
-            ("unrecoverable", "gone"),
-            ("survivors", "left"),
-            ("intact", "whole"),
-        ],
-    )
+           "recovered": recovered, "unrecoverable": gone})
 }

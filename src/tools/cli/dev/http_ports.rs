@@ -58,7 +58,6 @@ impl HttpPorts {
         PORTS
             .iter()
             .zip(&self.0)
-            .filter(|it| it.0.1 != AMQP_PORT || cfg!(feature = "amqp"))
             .map(move |((variable, _), first)| {
                 let address = if broker == 1 || first.is_empty() {
                     first

@@ -370,14 +370,13 @@ mod tests {
             ("OTTLA_ADMIN_LISTEN", "127.0.0.1:9645"),
             ("OTTLA_REGISTRY_LISTEN", "127.0.0.1:0"),
             ("OTTLA_GATEWAY_LISTEN", "127.0.0.1:0"),
+            ("OTTLA_AMQP_LISTEN", "127.0.0.1:0"),
         ];
-        let amqp = cfg!(feature = "amqp").then_some(("OTTLA_AMQP_LISTEN", "127.0.0.1:0"));
         assert_eq!(
             plan.environment(2, &data),
             Vec::from_iter(
                 expected
                     .into_iter()
-                    .chain(amqp)
                     .map(|(name, value)| (name, value.to_owned()))
             )
         );

@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 
-use ottla_cli_common::json::with_deprecated_keys;
 use ottla_cli_common::value::shown;
 use serde_json::{Value, json};
 
@@ -77,10 +76,7 @@ pub(crate) fn json(broker: &LocalBroker, findings: &[Finding]) -> Value {
             message,
             fix,
         } = it;
-        with_deprecated_keys(
-            json!({"check": check.name(), "severity": severity.name(), "message": message, "fix": fix}),
-            &[("message", "seen"), ("fix", "mend")],
-        )
+        json!({"check": check.name(), "severity": severity.name(), "message": message, "fix": fix})
     };
     json!({"config": broker.file.as_ref().map(|file| file.to_string_lossy()),
            "data_dir": broker.data_dir.as_ref().map(|dir| dir.to_string_lossy()),

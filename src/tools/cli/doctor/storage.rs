@@ -102,7 +102,7 @@ pub(super) async fn check_keep_deleted(client: &mut Client) -> Option<Finding> {
         Check::ObjectStore.finding(
             Severity::Note,
             "storage.keep_deleted is not set, so deleting a topic also deletes its backup",
-            "set storage.keep_deleted = \"1d\" on every broker; it needs cluster version 11 (`ottla cluster upgrade`)",
+            "set storage.keep_deleted = \"1d\" on every broker",
         )
     })
 }

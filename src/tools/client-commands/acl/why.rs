@@ -8,7 +8,6 @@ use ottla_admin_client::cluster_version::fetch_cluster_versions;
 use ottla_admin_client::rules;
 use ottla_admin_client::rules::{ALL, Resources};
 use ottla_cli_common::connect::{Connect, Failure, Format};
-use ottla_cli_common::json::with_deprecated_keys;
 use ottla_cli_common::output::{print_json, print_text};
 use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
@@ -138,14 +137,11 @@ impl AccessRequest<'_> {
                 .iter()
                 .map(|acl| format!("  not evaluated without --host: `{acl}`\n")),
         );
-        let told = with_deprecated_keys(
-            json!({
-                "principal": principal, "operation": operation.name(), "resource_type": kind.name(), "name": name,
-                "allowed": is_allowed, "reason": reason, "acl": rule.as_ref().map(rules::to_json),
-                "not_evaluated": by_host.into_iter().map(rules::to_json).collect::<Vec<_>>(),
-            }),
-            &[("not_evaluated", "not_counted")],
-        );
+        let told = json!({
+            "principal": principal, "operation": operation.name(), "resource_type": kind.name(), "name": name,
+            "allowed": is_allowed, "reason": reason, "acl": rule.as_ref().map(rules::to_json),
+            "not_evaluated": by_host.into_iter().map(rules::to_json).collect::<Vec<_>>(),
+        });
         (text, told)
     }
 }
@@ -183,10 +179,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     }
     let (texts, told): (String, Vec<Value>) = answers.into_iter().unzip();
     match args.format {
-        Format::Json => print_json(&with_deprecated_keys(
-            json!({ "decisions": told }),
-            &[("decisions", "answers")],
-        )),
+        Format::Json => print_json(&json!({ "decisions": told })),
         Format::Table => print_text(&texts),
     }
 }

@@ -64,24 +64,18 @@ impl EndCheck {
     }
 }
 
-/// Counts the unfinished records that are not known to wait. Returns 0 for Kafka and for older
-/// brokers, which do not report enough.
+/// Counts the unfinished records that are not known to wait. Returns 0 for Kafka, which does not
+/// report enough.
 async fn ready_records(client: &mut Client, group: &str, topic: &str) -> Result<i64, Failure> {
     let version = client.any().await?.version(ApiKey::OttlaDescribeQueues);
-    if version.unwrap_or(0) == 0 {
+    if version.is_err() {
         return Ok(0);
     }
     let (queue, mut ready) = (describe_queue(client, group).await?, 0);
     for it in queue.partitions.iter().filter(|it| &*it.topic == topic) {
         let what = format!("partition {} of topic {topic}", it.partition_index);
         ClientError::check(&what, it.error_code, None)?;
-        // Below cluster version 13, the leader may be too old to count the blocked records.
-        let may_be_blocked =
-            it.outcomes.is_empty() && it.in_flight + it.delayed + it.pending_dead_letters > 0;
-        if !may_be_blocked {
-            ready +=
-                (it.lag - it.in_flight - it.delayed - it.blocked - it.pending_dead_letters).max(0);
-        }
+        ready += (it.lag - it.in_flight - it.delayed - it.blocked - it.pending_dead_letters).max(0);
     }
     Ok(ready)
 }

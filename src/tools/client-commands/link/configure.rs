@@ -1,13 +1,11 @@
 //! `ottla link create`, `alter`, `pause` and `resume`.
 
-use ottla_admin_client::cluster_version::fetch_cluster_versions;
 use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::counted;
 use ottla_admin_client::links::{Action, Settings};
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::{quantity, value};
 use ottla_config::lenient;
-use ottla_state::metadata::ClusterVersion;
 
 use super::common::{Target, pattern};
 
@@ -91,14 +89,6 @@ pub(super) async fn run(args: &Args, is_new: bool) -> Result<(), Failure> {
         tenant: args.tenant.clone(),
     };
     let mut client = Consent::given(*dry_run).connect(&target.connect).await?;
-    // An older broker would ignore the settings that it does not know.
-    if settings.need_source_records()
-        && let Some(versions) = fetch_cluster_versions(&mut client).await?
-    {
-        let now = ClusterVersion(versions.now.unsigned_abs().into());
-        let required = now.require(ClusterVersion::SOURCE_RECORDS, "This setting of a link");
-        required.map_err(Failure::Rejected)?;
-    }
     let action = if is_new {
         Action::Create(settings)
     } else {

@@ -28,7 +28,7 @@ use crate::stop::StopSignals;
 /// Move partitions to other brokers, or change their replication factor.
 ///
 /// Prints the old and new replicas, and the command that rolls the change back. The partitions stay
-/// available while they are copied. From cluster version 12, replicas on brokers that you chose stay
+/// available while they are copied. Replicas on brokers that you chose stay
 /// there until `ottla cluster balance --release`.
 #[derive(Debug, clap::Args)]
 #[command(

@@ -3,7 +3,7 @@
 use std::slice;
 
 use ottla_admin_client::groups::groups_with_warning;
-use ottla_admin_client::queues::accounting::{Accounting, NOT_COUNTED};
+use ottla_admin_client::queues::accounting::Accounting;
 use ottla_admin_client::queues::risks::{Risk, Risks, find_risks};
 use ottla_admin_client::queues::survey::retention_warning;
 use ottla_admin_client::queues::{
@@ -57,12 +57,12 @@ fn cells(totals: Totals) -> [String; 5] {
 }
 
 fn discarded_cell(partitions: &[QueuePartition]) -> String {
-    Accounting::of(partitions).map_or_else(|| "-".to_owned(), |it| it.discarded().to_string())
+    Accounting::of(partitions).discarded().to_string()
 }
 
 fn figures_json(partitions: &[QueuePartition]) -> Value {
     let mut figures = Totals::of(partitions).json();
-    Accounting::add_to_json(Accounting::of(partitions).as_ref(), &mut figures);
+    Accounting::of(partitions).add_to_json(&mut figures);
     figures["holds_retention"] = json!(partitions.iter().any(|it| it.holds_retention));
     figures["incomplete"] = json!(partitions.iter().any(|it| it.error_code.is_error()));
     figures
@@ -214,9 +214,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 }
 
 fn print_accounting(queue: &Queue) -> Result<(), Failure> {
-    let Some(accounting) = Accounting::of(&queue.partitions) else {
-        return print_text(&format!("\nNote: {NOT_COUNTED}\n"));
-    };
+    let accounting = Accounting::of(&queue.partitions);
     let rows = accounting
         .rows(Totals::of(&queue.partitions).pending)
         .into_iter();

@@ -48,7 +48,7 @@ impl Snapshot {
                 "no broker responded at its advertised address; run `ottla doctor`".to_owned(),
             ),
             Err(_) => Failure::Rejected(
-                "these brokers do not report rates, which requires Ottla 0.2.0 or later; `ottla \
+                "these brokers do not report rates, because they are not Ottla brokers; `ottla \
                  topic list` shows sizes, and `ottla group describe` shows lag"
                     .to_owned(),
             ),

@@ -6,13 +6,10 @@ use ottla_admin_client::outcome::{Outcome, check};
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::print_json;
 use ottla_cli_common::{notice, value};
-use ottla_client::{Client, TOPIC_RESOURCE};
-use ottla_protocol::api::ApiKey;
+use ottla_client::Client;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::OttlaCompactTopicRequest;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
-use ottla_protocol::messages::{IncrementalAlterConfigsRequest, OttlaCompactTopicRequest};
-use ottla_state::compaction_status::COMPACT;
 use serde_json::json;
 use tokio::time::{Duration, Instant, sleep};
 
@@ -100,46 +97,11 @@ async fn request(
     name: &str,
     topic: &MetadataResponseTopic,
 ) -> Result<(), Failure> {
-    let configs = vec![AlterableConfig {
-        name: COMPACT.into(),
-        value: Some("now".into()),
-        ..Default::default()
-    }];
-    let resources = vec![AlterConfigsResource {
-        resource_type: TOPIC_RESOURCE,
-        resource_name: name.into(),
-        configs,
-    }];
-    let request = IncrementalAlterConfigsRequest {
-        resources,
-        validate_only: false,
-    };
+    let request = OttlaCompactTopicRequest { topic: name.into() };
     for leader in compaction::leaders(topic) {
-        if client.supports(leader, ApiKey::OttlaCompactTopic).await? {
-            let response = client
-                .call_broker(leader, &OttlaCompactTopicRequest { topic: name.into() })
-                .await?;
-            check(
-                "compacting topic",
-                &[Outcome::new(
-                    name,
-                    response.error_code,
-                    response.error_message.as_deref(),
-                )],
-            )?;
-            continue;
-        }
-        // A 0.1.0 broker takes the request as a pseudo-config.
-        for result in client.call_broker(leader, &request).await?.responses {
-            check(
-                "compacting topic",
-                &[Outcome::new(
-                    name,
-                    result.error_code,
-                    result.error_message.as_deref(),
-                )],
-            )?;
-        }
+        let response = client.call_broker(leader, &request).await?;
+        let outcome = Outcome::new(name, response.error_code, response.error_message.as_deref());
+        check("compacting topic", &[outcome])?;
     }
     Ok(())
 }

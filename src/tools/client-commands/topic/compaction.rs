@@ -5,13 +5,11 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::output::print_table;
-use ottla_client::{Client, ClientError, TOPIC_RESOURCE};
+use ottla_client::{Client, ClientError};
 use ottla_protocol::api::ApiKey;
-use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::admin::{OttlaDescribeCompactionRequest, PartitionCompaction};
-use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
-use ottla_state::compaction_status::{CompactionStatus, STATUS};
+use ottla_state::compaction_status::CompactionStatus;
 
 /// The compaction status of each partition, by partition index.
 pub(super) type Statuses = BTreeMap<i32, CompactionStatus>;
@@ -31,15 +29,6 @@ pub(super) async fn fetch_statuses(
     client: &mut Client,
     topic: &MetadataResponseTopic,
 ) -> Result<Statuses, ClientError> {
-    let resource = DescribeConfigsResource {
-        resource_type: TOPIC_RESOURCE,
-        resource_name: topic.name.clone().unwrap_or_default(),
-        configuration_keys: Some(vec![STATUS.into()]),
-    };
-    let request = DescribeConfigsRequest {
-        resources: vec![resource],
-        ..DescribeConfigsRequest::default()
-    };
     let mut statuses = Statuses::new();
     for leader in leaders(topic) {
         if client
@@ -55,27 +44,7 @@ pub(super) async fn fetch_statuses(
                     .into_iter()
                     .map(|it| (it.partition_index, status_of(it))),
             );
-            continue;
         }
-        // A 0.1.0 broker returns the status as JSON in a pseudo-config.
-        let configs = client
-            .call_broker(leader, &request)
-            .await?
-            .results
-            .into_iter()
-            .flat_map(|result| result.configs);
-        statuses.extend(configs.filter_map(|config| {
-            let partition: i32 = config
-                .name
-                .strip_prefix(STATUS)?
-                .strip_prefix('.')?
-                .parse()
-                .ok()?;
-            Some((
-                partition,
-                serde_json::from_str::<CompactionStatus>(config.value.as_deref()?).ok()?,
-            ))
-        }));
     }
     Ok(statuses)
 }

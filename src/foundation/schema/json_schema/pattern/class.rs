@@ -39,8 +39,6 @@ pub(super) struct Scanner<'a> {
     pub(super) rest: &'a str,
     pub(super) bytes: usize,
     pub(super) bytes_max: usize,
-    /// Whether there was syntax that only ECMA-262's Annex B allows.
-    pub(super) has_annex_b: bool,
 }
 
 enum Item {
@@ -123,14 +121,12 @@ impl<'a> Scanner<'a> {
                 (Item::Single(low), Item::Single(mut high)) => {
                     // Written for UTF-16, `\uD83D\uDE00-\uDE4F` varies the second code unit.
                     if low > 0xFFFF && (0xDC00..0x10000).contains(&high) {
-                        self.has_annex_b = true;
                         high = (low & !0x3FF) | (high.min(0xDFFF) & 0x3FF);
                     }
                     let set = self.folded(between(low, high)?, ignores_case)?;
                     self.add(Item::Set(set), false, ranges)?;
                 }
                 (first, last) => {
-                    self.has_annex_b |= !matches!(last, Item::Single(0x2D));
                     for item in [first, Item::Single('-'.into()), last] {
                         self.add(item, ignores_case, ranges)?;
                     }
@@ -196,7 +192,6 @@ impl<'a> Scanner<'a> {
             return Ok(Item::Single(code));
         }
 
-        self.has_annex_b |= letter.is_alphanumeric();
         self.rest = escape;
         Ok(Item::Single(match letter {
             'c' => '\\'.into(),

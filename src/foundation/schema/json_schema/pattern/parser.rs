@@ -17,16 +17,8 @@ const TERM_BYTES: usize = 96;
 
 type Parsed<T> = Result<T, Defect>;
 
-/// What is known about an expression, even one with a defect.
-pub(in crate::json_schema) struct Summary {
-    pub(super) tree_bytes: usize,
-    /// Whether neither the flag `u` nor the `regex` crate allows its syntax.
-    pub(in crate::json_schema) has_legacy_syntax: bool,
-    /// What brokers that compile it to an automaton over UTF-8 count against their limit.
-    pub(in crate::json_schema) utf8_bytes: usize,
-}
-
-pub(super) fn parse(source: &str, bytes_max: usize) -> (Parsed<Expression>, Summary) {
+/// Also returns the memory of the tree, even if the expression has a defect.
+pub(super) fn parse(source: &str, bytes_max: usize) -> (Parsed<Expression>, usize) {
     let mut parser = Parser::new(source, bytes_max, Groups::default());
     let mut result = parser.expression();
     // The meaning of `\1` and `\k` depends on the groups, including later ones.
@@ -34,18 +26,7 @@ pub(super) fn parse(source: &str, bytes_max: usize) -> (Parsed<Expression>, Summ
         parser = Parser::new(source, bytes_max, parser.groups);
         result = parser.expression();
     }
-    let Expression {
-        lookarounds,
-        clauses,
-        ..
-    } = &parser.expression;
-    let is_irregular = parser.needs_groups || lookarounds.len() > clauses.len();
-    let summary = Summary {
-        tree_bytes: parser.scanner.bytes,
-        has_legacy_syntax: parser.scanner.has_annex_b || (parser.is_lax && is_irregular),
-        utf8_bytes: parser.utf8_bytes.saturating_add(16 << 10).min(10 << 20),
-    };
-    (result.map(|()| parser.expression), summary)
+    (result.map(|()| parser.expression), parser.scanner.bytes)
 }
 
 #[derive(Default)]
@@ -71,9 +52,6 @@ struct Parser<'a> {
     /// All groups, in the second pass.
     all_groups: Groups<'a>,
     needs_groups: bool,
-    /// Whether there was syntax that the `regex` crate allows, but not JavaScript's flag `u`.
-    is_lax: bool,
-    utf8_bytes: usize,
 }
 
 impl<'a> Parser<'a> {
@@ -83,7 +61,6 @@ impl<'a> Parser<'a> {
                 rest,
                 bytes: 8 * TERM_BYTES,
                 bytes_max,
-                has_annex_b: false,
             },
             expression: Expression::default(),
             class_indexes: BTreeMap::new(),
@@ -91,8 +68,6 @@ impl<'a> Parser<'a> {
             groups: Groups::default(),
             all_groups,
             needs_groups: false,
-            is_lax: false,
-            utf8_bytes: 0,
         }
     }
 
@@ -151,7 +126,6 @@ impl<'a> Parser<'a> {
         let mut branches = Vec::new();
         loop {
             self.scanner.charge(TERM_BYTES)?;
-            self.utf8_bytes += if branches.is_empty() { 128 } else { 64 };
             let mut terms = Vec::new();
             while !matches!(self.scanner.rest.as_bytes(), [] | [b'|' | b')', ..]) {
                 terms.push(self.quantified(depth)?);
@@ -172,7 +146,7 @@ impl<'a> Parser<'a> {
         if self.quantifier().is_some() {
             return Err(Defect::Quantifier);
         }
-        let (first_group, bytes_before) = (self.groups.count, self.utf8_bytes);
+        let first_group = self.groups.count;
         let mut term = match self.scanner.accept("(") {
             true => self.group(depth + 1)?,
             false => self.atom()?,
@@ -185,10 +159,6 @@ impl<'a> Parser<'a> {
             if max.is_some_and(|max| max < min) {
                 return Err(Defect::Range);
             }
-            let copied = (self.utf8_bytes - bytes_before).saturating_mul(max.unwrap_or(min).max(1));
-            self.utf8_bytes = bytes_before + copied.min(10 << 20) + 64;
-            self.scanner.has_annex_b |= matches!(term, Term::Lookaround(_));
-            self.is_lax |= matches!(term, Term::Anchor(_) | Term::Repeat(_));
             let (is_greedy, groups) = (!self.scanner.accept("?"), first_group..self.groups.count);
             term = Term::Repeat(Box::new(Repeat {
                 term,
@@ -239,7 +209,6 @@ impl<'a> Parser<'a> {
             } else {
                 captures = false;
                 if self.read_flags()? == b')' {
-                    self.is_lax = true;
                     return Ok(Term::Sequence([].into()));
                 }
             }
@@ -290,11 +259,6 @@ impl<'a> Parser<'a> {
             (r"\b", Anchor::Boundary),
             (r"\B", Anchor::NoBoundary),
         ];
-        let start = self.scanner.rest;
-        self.is_lax |= matches!(
-            start.as_bytes(),
-            [b']' | b'}', ..] | [b'\\', b'A' | b'z', ..]
-        );
         let term = match anchors.into_iter().find(|it| self.scanner.accept(it.0)) {
             Some(("^" | "$", anchor)) if self.flags.is_multiline => {
                 let within_line = self.class(Class::dot(false));
@@ -308,13 +272,11 @@ impl<'a> Parser<'a> {
                     ignores_case: self.flags.ignores_case,
                 },
                 None => {
-                    self.scanner.has_annex_b |= start.starts_with('{');
                     let class = self.scanner.class(self.flags.ignores_case)?;
                     self.class(class)
                 }
             },
         };
-        self.utf8_bytes += utf8_bytes(&start[..start.len() - self.scanner.rest.len()]);
         Ok(term)
     }
 
@@ -358,17 +320,4 @@ impl<'a> Parser<'a> {
         });
         Term::Lookaround(lookarounds.len() - 1)
     }
-}
-
-/// Returns an atom's part of [`Summary::utf8_bytes`].
-fn utf8_bytes(atom: &str) -> usize {
-    let count = |wanted: &[u8]| {
-        let pairs = atom.as_bytes().windows(2);
-        pairs
-            .filter(|it| it[0] == b'\\' && wanted.contains(&it[1]))
-            .count()
-    };
-    let is_wide = atom == "." || atom.starts_with("[^") || (atom.len() > 4 && !atom.is_ascii());
-    let wide = usize::from(is_wide) + count(b"sSDWux");
-    256 + 32 * atom.len() + (2 << 10) * wide + (64 << 10) * count(b"pP")
 }

@@ -198,27 +198,22 @@ fn meta_schemas_are_built_in_unless_they_are_registered() {
         let schema = parse(&reference);
         assert_eq!(check(&schema, &json!({"not": {"type": "null"}})), "");
         assert!(check(&schema, &json!({"not": {"type": 5}})).starts_with("field not.type"));
-        assert!(schema.new_feature().is_some());
 
         let registered = parse_with(&reference, &[(uri, json!({}))]).unwrap();
         assert_eq!(check(&registered, &json!({"type": 5})), "");
-        assert_eq!(registered.new_feature(), None);
     }
 }
 
 #[test]
-fn patterns_that_earlier_brokers_refuse_are_a_new_feature() {
-    for (pattern, count, is_new) in [
-        (r"[\w-.]", 1, true),
-        ("{a}", 1, true),
-        ("](?!a)", 1, true),
-        (r"\p{L}{200}", 7, true),
-        (r"\p{L}{200}", 6, false),
-        (r"(?i)[\w-]\_\z", 1, false),
-        (r"(a)(?!\1)", 1, false),
+fn legacy_syntax_and_large_sets_of_patterns_are_accepted() {
+    for (pattern, count) in [
+        (r"[\w-.]", 1),
+        ("{a}", 1),
+        ("](?!a)", 1),
+        (r"\p{L}{200}", 7),
     ] {
         let all = (0..count).map(|it| json!({"pattern": format!("{it}{pattern}")}));
         let schema = parse(&json!({"allOf": Vec::from_iter(all)}));
-        assert_eq!(schema.new_feature().is_some(), is_new, "{pattern}");
+        assert_ne!(check(&schema, &json!("")), "", "{pattern}");
     }
 }

@@ -181,21 +181,21 @@ fn every_built_in_file_can_be_imported() {
 }
 
 #[test]
-fn only_the_built_in_localized_text_is_a_new_feature() {
+fn localized_text_is_built_in_unless_it_is_registered() {
     let body = "message M { google.type.LocalizedText t = 1; }";
     let importing = format!("import '{}'; {body}", builtin::LOCALIZED_TEXT);
     let own = [(
         builtin::LOCALIZED_TEXT,
         "package google.type; message LocalizedText {}",
     )];
-    for (text, dependencies, strictness, is_new) in [
-        (&*importing, &[][..], Strict, true),
-        (&importing, &own, Strict, false),
-        (body, &[], Lenient, true),
-        ("message M { google.type.Date d = 1; }", &[], Lenient, false),
+    for (text, dependencies, strictness) in [
+        (&*importing, &[][..], Strict),
+        (&importing, &own, Strict),
+        (body, &[], Lenient),
+        ("message M { google.type.Date d = 1; }", &[], Lenient),
     ] {
-        let schema = parse_with(&proto3(text), dependencies, strictness).unwrap();
-        assert_eq!(schema.new_feature().is_some(), is_new, "{text}");
+        let parsed = parse_with(&proto3(text), dependencies, strictness);
+        assert!(parsed.is_ok(), "{text}");
     }
 }
 

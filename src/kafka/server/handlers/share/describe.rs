@@ -9,7 +9,7 @@ use ottla_protocol::value::Text;
 use ottla_queue::QueueError;
 use ottla_state::access::{Operation, ResourceType};
 
-use super::{check_enabled, check_group_id, denied, on_coordinator};
+use super::{check_group_id, denied, on_coordinator};
 use crate::call::Call;
 
 /// Handles one ShareGroupDescribe request.
@@ -39,7 +39,6 @@ pub async fn handle(call: &Call, request: ShareGroupDescribeRequest) -> ShareGro
 }
 
 async fn describe(call: &Call, group: &Text) -> Result<DescribedGroup, QueueError> {
-    check_enabled(call)?;
     call.check_group(Operation::Describe, group)
         .map_err(denied)?;
     check_group_id(group, ErrorCode::INVALID_GROUP_ID)?;

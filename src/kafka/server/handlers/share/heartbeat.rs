@@ -15,7 +15,7 @@ use tokio::time::{Duration, Instant};
 
 use super::session::check_member_id;
 use super::subscriptions::{check_limits, partitions_of, subscribe};
-use super::{check_enabled, check_group_id, denied, on_coordinator};
+use super::{check_group_id, denied, on_coordinator};
 use crate::call::Call;
 use crate::handlers::group::{NAME_BYTES_MAX, truncate_name};
 
@@ -40,7 +40,6 @@ async fn heartbeat(
     call: &Call,
     request: ShareGroupHeartbeatRequest,
 ) -> Result<ShareGroupHeartbeatResponse, QueueError> {
-    check_enabled(call)?;
     call.check_group(Operation::Read, &request.group_id)
         .map_err(denied)?;
     check_group_id(&request.group_id, ErrorCode::INVALID_REQUEST)?;

@@ -26,7 +26,7 @@ use tokio::time::{Duration, Instant};
 
 use super::session::{error_fields, partition_id};
 use super::subscriptions::{partitions_of, subscribe, unsubscribe};
-use super::{check_enabled, check_group_id, denied, on_coordinator};
+use super::{check_group_id, denied, on_coordinator};
 use crate::call::Call;
 
 /// How long a request waits for the partitions' leaders.
@@ -95,7 +95,6 @@ async fn describe_group(
     request: DescribeShareGroupOffsetsRequestGroup,
 ) -> Result<Vec<DescribeShareGroupOffsetsResponseTopic>, QueueError> {
     let (group, controller) = (&request.group_id, &call.context.controller);
-    check_enabled(call)?;
     call.check_group(Operation::Describe, group)
         .map_err(denied)?;
     controller.catch_up().await;
@@ -200,7 +199,6 @@ async fn alter_topics(
     request: AlterShareGroupOffsetsRequest,
 ) -> Result<Vec<AlterShareGroupOffsetsResponseTopic>, QueueError> {
     let (group, controller) = (&request.group_id, &call.context.controller);
-    check_enabled(call)?;
     call.check_group(Operation::Read, group).map_err(denied)?;
     check_group_id(group, ErrorCode::INVALID_GROUP_ID)?;
     let id = group.detached();
@@ -290,7 +288,6 @@ async fn delete_topics(
     request: DeleteShareGroupOffsetsRequest,
 ) -> Result<Vec<DeleteShareGroupOffsetsResponseTopic>, QueueError> {
     let (group, controller) = (&request.group_id, &call.context.controller);
-    check_enabled(call)?;
     call.check_group(Operation::Delete, group).map_err(denied)?;
     check_group_id(group, ErrorCode::INVALID_GROUP_ID)?;
     let id = group.detached();

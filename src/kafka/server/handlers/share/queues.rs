@@ -9,10 +9,10 @@ use ottla_state::access::Operation;
 use ottla_state::queues::Outcome;
 use tokio::time::{Duration, Instant};
 
+use super::denied;
 use super::offsets::visible_topics;
 use super::session::error_fields;
 use super::subscriptions::partitions_of;
-use super::{check_enabled, denied};
 use crate::call::Call;
 
 /// How long a request waits for the partitions' leaders. A page shows what it has by then.
@@ -36,7 +36,6 @@ pub async fn handle(
 }
 
 async fn describe(call: &Call, group: &Text) -> Result<Vec<QueuePartition>, QueueError> {
-    check_enabled(call)?;
     call.check_group(Operation::Describe, group)
         .map_err(denied)?;
     call.context.controller.catch_up().await;

@@ -9,7 +9,7 @@ use ottla_protocol::value::Text;
 use ottla_queue::{PendingCommit, QueueError, SessionRequest, ShareSession};
 use ottla_state::access::Operation;
 
-use super::{check_enabled, check_group_id, denied};
+use super::{check_group_id, denied};
 use crate::brokers::BrokerEndpoint;
 use crate::call::Call;
 
@@ -43,7 +43,6 @@ pub(super) fn session_request(
     member: Option<Text>,
     epoch: i32,
 ) -> Result<SessionRequest, QueueError> {
-    check_enabled(call)?;
     let (group, member) = (group.unwrap_or_default(), member.unwrap_or_default());
     check_group_id(&group, ErrorCode::INVALID_REQUEST)?;
     call.check_group(Operation::Read, &group).map_err(denied)?;

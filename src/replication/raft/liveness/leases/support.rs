@@ -32,9 +32,6 @@ pub(in crate::liveness) struct Support {
     inherited_version: u64,
     pub(in crate::liveness) accepted: BTreeSet<PartitionId>,
     pub(in crate::liveness) accepted_version: u64,
-    /// Below cluster version 6: the claims that the peer refuses, and their digest.
-    refused: BTreeSet<PartitionId>,
-    pub(in crate::liveness) refusals: u64,
 }
 
 /// The effect of a heartbeat response.
@@ -94,17 +91,10 @@ impl Support {
         if self.acked_sent.is_some_and(|before| before > base.sent) {
             return None;
         }
-        let timing = extension.as_ref().map(|it| it.timing).unwrap_or_default();
-        let (granted, delta) = match extension {
-            Some(extension) if extension.accepted.since > self.accepted_version => return None,
-            Some(extension) => (extension.pace, extension.accepted),
-            None if base.refused.is_none() && base.refusals != self.refusals => return None,
-            None => {
-                self.refusals = base.refusals;
-                let delta = self.delta_from_refusals(base.refused, base.version, claims);
-                (Pace::Fast, delta)
-            }
-        };
+        if extension.accepted.since > self.accepted_version {
+            return None;
+        }
+        let (granted, timing, delta) = (extension.pace, extension.timing, extension.accepted);
 
         if self.acked_sent.is_none() {
             self.inherited_version = claims.version();
@@ -147,40 +137,6 @@ impl Support {
             },
             may_revoke: removed.iter().any(|group| claims.get(*group).is_some()),
             groups: [removed, delta.added].concat(),
-        }
-    }
-
-    /// Converts a response of cluster versions below 6, which lists the refused claims.
-    fn delta_from_refusals(
-        &mut self,
-        refused: Option<Vec<PartitionId>>,
-        version: u64,
-        claims: &Claims,
-    ) -> AcceptedDelta {
-        // Without a new version, a peer that is far behind would be compared on every response.
-        let (since, claimed, withdrawn) = if version == self.claims_version {
-            (1, Vec::new(), Vec::new())
-        } else if version < self.claims_version {
-            claims.since(0)
-        } else {
-            claims.since(self.claims_version)
-        };
-        let mut groups: BTreeSet<PartitionId> = withdrawn.into_iter().collect();
-        groups.extend(claimed.into_iter().map(|(group, _)| group));
-        if let Some(refused) = refused {
-            let before = std::mem::replace(&mut self.refused, refused.into_iter().collect());
-            groups.extend(before.symmetric_difference(&self.refused));
-        }
-
-        let (added, removed) = groups.into_iter().partition(|group| {
-            let is_known = |(_, since)| since <= version;
-            claims.get(*group).is_some_and(is_known) && !self.refused.contains(group)
-        });
-        AcceptedDelta {
-            since,
-            version: 0,
-            added,
-            removed,
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Fires each assertion by skipping a step that the failure detector takes.
 
 use super::*;
-use crate::liveness::messages::Ack;
 use crate::liveness::tests::{group, ms};
 use crate::liveness::timing::{LEASE, PROMISE};
 
@@ -42,19 +41,8 @@ fn follower() -> Leases {
 }
 
 fn acknowledge(leases: &mut Leases, now: Duration) {
-    let base = Ack {
-        to: 0,
-        sent: now,
-        version: leases.claims().version(),
-        refusals: 0,
-        refused: Some(Vec::new()),
-        unheard: Vec::new(),
-        by: None,
-    };
-    let response = HeartbeatResponse {
-        base,
-        extension: None,
-    };
+    let accepted = leases.claims().iter().map(|(group, _)| group).collect();
+    let response = crate::liveness::tests::response(0, now, leases.claims().version(), accepted);
     assert!(leases.acknowledge(OTHER, response, now).is_some());
 }
 

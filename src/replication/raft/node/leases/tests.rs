@@ -5,7 +5,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::liveness::{Ack, BEAT_EVERY, Beat, LEASE};
+use crate::liveness::{BEAT_EVERY, HeartbeatResponse, LEASE};
 
 const ME: BrokerId = BrokerId(1);
 const BOOT: u64 = 9;
@@ -31,16 +31,8 @@ fn voters(peers: &[BrokerId]) -> Vec<BTreeSet<BrokerId>> {
 }
 
 /// Returns an acknowledgment of all claims.
-fn ack(sent: Duration) -> Ack {
-    Ack {
-        to: BOOT,
-        sent,
-        version: u64::MAX,
-        refusals: 0,
-        refused: Some(Vec::new()),
-        unheard: Vec::new(),
-        by: None,
-    }
+fn ack(sent: Duration) -> HeartbeatResponse {
+    crate::liveness::tests::response(BOOT, sent, u64::MAX, vec![GROUP])
 }
 
 fn check_under_lock(shared: &SharedLiveness, lease: &CachedLease, now: Duration) -> Option<Term> {
@@ -54,13 +46,13 @@ fn check_under_lock(shared: &SharedLiveness, lease: &CachedLease, now: Duration)
 fn acknowledgments_renew_a_cached_lease_until_they_stop() {
     let (shared, lease) = (leader(), CachedLease::new(GROUP));
     let mut now = Duration::ZERO;
-    shared.lock().acked(PEERS[0], ack(now), now);
+    shared.lock().handle_response(PEERS[0], ack(now), now);
     assert_eq!(shared.cached_term(&lease, now), None);
     assert_eq!(check_under_lock(&shared, &lease, now), Some(Term(1)));
 
     for _ in 0..20 {
         now += BEAT_EVERY;
-        shared.lock().acked(PEERS[0], ack(now), now);
+        shared.lock().handle_response(PEERS[0], ack(now), now);
         assert_eq!(shared.cached_term(&lease, now), Some(Term(1)));
     }
     let last_moment = now + LEASE - Duration::from_nanos(1);
@@ -85,12 +77,10 @@ fn a_cached_lease_always_agrees_with_the_failure_detector() {
                 1 => liveness.vote(GROUP, peer, Term(term.0 + 1)),
                 2 => liveness.set_voters(GROUP, voters(&PEERS[..random.random_range(0..=2)])),
                 3 => {
-                    let beat = Beat {
-                        boot: random.random_range(0..2),
-                        claimed: vec![(GROUP, Term(term.0 + 1))],
-                        ..liveness.beat(peer, now)
-                    };
-                    liveness.heard(peer, beat, now, |_| None);
+                    let boot = random.random_range(0..2);
+                    let mut beat = liveness.heartbeat(peer, now);
+                    (beat.base.boot, beat.base.claimed) = (boot, vec![(GROUP, Term(term.0 + 1))]);
+                    liveness.handle_heartbeat(peer, beat, now, |_| None);
                 }
                 4..8 => {
                     term = Term(term.0 + 1);
@@ -99,11 +89,11 @@ fn a_cached_lease_always_agrees_with_the_failure_detector() {
                 8..14 => {}
                 kind => {
                     match kind {
-                        14 => ack.version = 0,
-                        15..19 => ack.refused = Some(vec![GROUP]),
+                        14 => ack.base.version = 0,
+                        15..19 => ack.extension.accepted.added.clear(),
                         _ => {}
                     }
-                    liveness.acked(peer, ack, now);
+                    liveness.handle_response(peer, ack, now);
                 }
             }
             drop(liveness);

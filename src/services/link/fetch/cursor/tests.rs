@@ -310,44 +310,24 @@ fn a_new_fetcher_compares_the_last_batch_with_the_source() {
 
 #[test]
 fn a_deletion_that_a_new_fetcher_cannot_compare_begins_a_hold() {
-    let (hold, wait) = (OnDoubt::Hold, |retention_ms| OnDoubt::Wait { retention_ms });
     // The outcome, the mirror's offsets, and the log start offset that a hold defers.
-    for (on_doubt, offsets, first, expected) in [
-        (hold, 3..3, None, (Ok(()), 0..3, Some(3))),
+    for (offsets, first, expected) in [
+        (3..3, None, (Ok(()), 0..3, Some(3))),
+        (3..9, Some(records(3..4, false)), (Ok(()), 0..4, Some(3))),
+        (5..9, Some(records(5..6, false)), (Ok(()), 0..6, Some(5))),
+        (9..9, None, (Ok(()), 0..9, Some(9))),
+        (3..9, None, (Ok(()), 0..3, None)),
         (
-            hold,
-            3..9,
-            Some(records(3..4, false)),
-            (Ok(()), 0..4, Some(3)),
-        ),
-        (
-            hold,
-            5..9,
-            Some(records(5..6, false)),
-            (Ok(()), 0..6, Some(5)),
-        ),
-        (hold, 9..9, None, (Ok(()), 0..9, Some(9))),
-        (hold, 3..9, None, (Ok(()), 0..3, None)),
-        (
-            hold,
             2..3,
             Some(records(0..3, true)),
             (Err(State::Diverged), 0..3, None),
         ),
-        (hold, 2..3, Some(records(0..3, false)), (Ok(()), 2..3, None)),
-        (wait(None), 3..3, None, (Err(State::Failed), 0..3, None)),
-        (
-            wait(Some(2 * DAY_MS)),
-            3..3,
-            None,
-            (Err(State::Failed), 0..3, None),
-        ),
-        (wait(Some(DAY_MS / 2)), 3..3, None, (Ok(()), 3..3, None)),
+        (2..3, Some(records(0..3, false)), (Ok(()), 2..3, None)),
     ] {
         let mut mirror = Mirror::default();
         mirror.fetch(0..3, &[records(0..3, false)]).unwrap();
         mirror.reconnect();
-        (mirror.cursor.on_doubt, mirror.now) = (on_doubt, DAY_MS);
+        mirror.now = DAY_MS;
         mirror.reposition(offsets.clone());
         let outcome = mirror.fetch(offsets.clone(), first.as_slice());
         let (held, deferred) = (

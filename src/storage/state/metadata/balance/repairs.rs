@@ -113,13 +113,8 @@ impl Planner<'_> {
         } else {
             HIGH_USAGE_PERCENT
         };
-        // Below cluster version 12, manual reassignments cannot be distinguished from automatic ones.
         let cluster = self.cluster;
-        for (id, moving) in cluster
-            .moving
-            .iter()
-            .take_while(|_| cluster.has_balancer_settings())
-        {
+        for (id, moving) in cluster.moving.iter() {
             let before = moving.original_replicas.as_deref().unwrap_or_default();
             let present = cluster.group_replicas(*id);
             let is_own = of_drains == before.iter().any(|it| cluster.is_draining(it.broker))

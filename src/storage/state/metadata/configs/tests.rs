@@ -110,18 +110,13 @@ fn a_log_retention_ms_of_zero_is_rejected() {
 }
 
 #[test]
-fn a_default_throttle_needs_its_cluster_version_and_a_valid_rate() {
+fn a_default_throttle_needs_a_valid_rate() {
     let mut state = ClusterMetadata::default();
     let set = |state: &ClusterMetadata, rate: &str| {
         let change = ConfigOp::Set(Some(rate.to_owned()));
         state.decide_alter_configs(Resource::AllBrokers, &[(THROTTLE_RATES[0].into(), change)])
     };
-    let level = ClusterVersion::STORAGE;
-    apply(&mut state, &[Record::LevelRaised { level }]);
-    let refusal = set(&state, "1000").unwrap_err().message;
-    assert!(refusal.contains("`ottla cluster upgrade`"), "{refusal}");
-
-    let level = ClusterVersion::DEFAULT_THROTTLE;
+    let level = crate::metadata::ClusterVersion::NEWEST;
     apply(&mut state, &[Record::LevelRaised { level }]);
     for invalid in ["-1", "fast", ""] {
         assert!(set(&state, invalid).is_err(), "{invalid}");

@@ -118,14 +118,10 @@ fn finish(state: &mut ClusterMetadata, backup: &ClusterMetadata, claim: Option<u
 }
 
 #[test]
-fn tiering_needs_the_cluster_version_and_a_store() {
+fn storage_records_need_their_cluster_version_and_tiering_a_store() {
     let mut old = cluster(1, ClusterVersion::SCHEMAS);
     change(&mut old, StorageChange::Configured);
     assert!(!old.storage().is_configured());
-    for config in [TIERED, ("ottla.backup.enable", "false")] {
-        let error = create(&mut old, 1, "a", &[config]).unwrap_err();
-        assert!(error.contains("ottla cluster upgrade"), "{error}");
-    }
 
     let mut new = cluster(1, ClusterVersion::STORAGE);
     assert_eq!((old.snapshot()[0], new.snapshot()[0]), (8, 9));

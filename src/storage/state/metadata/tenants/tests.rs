@@ -117,13 +117,6 @@ fn listed(state: &ClusterMetadata, namespace: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_tenant_needs_the_cluster_version() {
-    let old = cluster(ClusterVersion(16));
-    let error = old.decide_create_tenant(settings("acme")).unwrap_err();
-    assert!(error.message.contains("ottla cluster upgrade"));
-}
-
-#[test]
 fn each_tenant_lists_its_own_topics_and_views_in_order() {
     let state = shared();
     assert_eq!(listed(&state, ""), ["1st", "last"]);

@@ -147,7 +147,6 @@ impl SchemaStore {
     }
 
     /// Adds an item, unless it is already present or its schema is missing.
-    #[doc(hidden)]
     pub fn add_item(&mut self, item: SchemaItem) {
         self.changes += 1;
         match item {
