@@ -23,7 +23,7 @@ from . import evidence, programs
 ROOT = programs.TESTS.parent
 READY_SECONDS = 120.0
 STOP_SECONDS = 60.0
-WAL_SYNCS, RESTING = "ottla_wal_syncs", "ottla_partitions_resting"
+WAL_SYNCS = "ottla_wal_syncs"
 READY = re.compile(r"^ottla \S+ ready (?P<fields>.*)$")
 
 

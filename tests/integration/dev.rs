@@ -226,9 +226,10 @@ fn command(home: &tempfile::TempDir, number: u16, port: u16, arguments: &[&str])
         .args(arguments);
     command
         .env("TMPDIR", home.path().join("tmp"))
-        // The default HTTP ports are not among those that were found free.
+        // The default HTTP and AMQP ports are not among those that were found free.
         .env("OTTLA_REGISTRY_LISTEN", "")
         .env("OTTLA_GATEWAY_LISTEN", "")
+        .env("OTTLA_AMQP_LISTEN", "")
         .stdin(Stdio::null());
     command
         .stdout(Stdio::piped())

@@ -13,7 +13,6 @@ use ottla_protocol::messages::MetadataRequest;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::security::site::first_release;
 use crate::support::cli::{ottla, output_text};
 use crate::support::cluster::eventually;
 use crate::support::process::Process;
@@ -416,14 +415,6 @@ fn a_link_that_cannot_work_is_refused_with_the_cause() {
         "this cluster itself",
     );
     assert_eq!(run(target, "link list --format json").trim(), "[]");
-
-    let outdated = Process::start_on_copy(&first_release(), &[]);
-    assert_fails(
-        &outdated,
-        "link create old --topics .*",
-        1,
-        "ottla cluster upgrade",
-    );
 }
 
 #[test]

@@ -24,7 +24,6 @@ mod man;
 mod partitions;
 mod proto;
 mod reference;
-mod released_paths;
 mod replication_factor;
 mod security;
 mod storage_commands;

@@ -1,9 +1,9 @@
 //! Tests that this version reads the object store that `tests/golden/make --storage` wrote.
 
-use std::path::{Path, PathBuf};
-
 use serde_json::Value;
 
+use crate::apis::levels::{MIGRATED, level};
+use crate::apis::released::{WITHOUT_LEASE, golden};
 use crate::support::cli::{ottla, output_text};
 use crate::support::process::Process;
 use crate::support::server::copy;
@@ -14,14 +14,8 @@ const COMMITTED: usize = 20;
 /// Where the data directory of cluster version 11 has the deletions of the topics with this prefix.
 const STAGES: [&str; 2] = ["checkpoint", "log"];
 
-fn golden(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/golden")
-        .join(name)
-}
-
-/// Runs `test` on a broker that has a copy of a golden store, and of `data` if it is given.
-fn with_golden_store(name: &str, data: Option<&Path>, test: impl FnOnce(&Process)) {
+/// Runs `test` on a broker that has a copy of a golden store, and of the directory `data`, if any.
+fn with_golden_store(name: &str, data: Option<&str>, test: impl FnOnce(&Process)) {
     let store = tempfile::tempdir().unwrap();
     copy(&golden(name), store.path());
     let url = format!("file://{}", store.path().display());
@@ -29,10 +23,16 @@ fn with_golden_store(name: &str, data: Option<&Path>, test: impl FnOnce(&Process
         ("STORAGE_URL", url.as_str()),
         ("GROUPS_OFFSETS_RETENTION_MINUTES", "52560000"),
     ];
-    test(&match data {
-        Some(data) => Process::start_on_copy(data, &settings),
-        None => Process::start(&settings),
-    });
+    let Some(data) = data else {
+        return test(&Process::start(&settings));
+    };
+    let broker = if WITHOUT_LEASE.contains(&data) {
+        Process::start_accepting(&golden(data), "bucket", &settings)
+    } else {
+        Process::start_on_copy(&golden(data), &settings)
+    };
+    assert_eq!(level(&mut broker.connect()), MIGRATED);
+    test(&broker);
 }
 
 fn text(broker: &Process, line: &str) -> String {
@@ -64,7 +64,7 @@ fn check(broker: &Process) {
 
 #[test]
 fn a_broker_of_cluster_version_9_reads_its_tiered_records() {
-    with_golden_store("store-level-9", Some(&golden("data-level-9")), |broker| {
+    with_golden_store("store-level-9", Some("data-level-9"), |broker| {
         check(broker);
         // This fails unless the broker still owns the prefix.
         text(broker, "cluster restore --topic tiered --as copy");
@@ -94,8 +94,7 @@ fn the_default_throttles_of_cluster_version_10_are_read_and_restored() {
         }
         broker.wait_for_line(&["set the replication throttle", "=20000000"]);
     };
-    let data = golden("data-level-10");
-    with_golden_store("store-level-10", Some(&data), check_throttles);
+    with_golden_store("store-level-10", Some("data-level-10"), check_throttles);
     with_golden_store("store-level-10", None, |broker| {
         text(broker, "cluster restore");
         check_throttles(broker);
@@ -134,7 +133,7 @@ fn a_store_of_cluster_version_11_has_deleted_topics_and_earlier_restore_points()
 
 #[test]
 fn a_copied_directory_of_cluster_version_11_finishes_its_deletions_after_a_take_over() {
-    with_golden_store("store-level-11", Some(&golden("data-level-11")), |broker| {
+    with_golden_store("store-level-11", Some("data-level-11"), |broker| {
         check(broker);
         let status = ottla(broker.address(), &["cluster", "storage"], b"");
         let status = String::from_utf8(status.stdout).unwrap();

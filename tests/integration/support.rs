@@ -4,6 +4,7 @@ pub mod cli;
 pub mod client;
 pub mod cluster;
 pub mod connection;
+pub mod coordinator;
 pub mod port;
 pub mod process;
 pub mod server;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ottla::testing::TestCluster;
-use ottla_client::{Credentials, SharedClient};
+use ottla_client::{Client, Credentials};
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 
@@ -22,10 +22,10 @@ async fn librdkafka_produces_to_an_embedded_cluster() {
         .unwrap();
 
     let address = cluster.addresses()[0].to_string();
-    let metadata = SharedClient::connect(&[address], Credentials::default(), TIMEOUT)
+    let metadata = Client::connect(&[address], Credentials::default(), TIMEOUT)
         .await
         .unwrap()
-        .metadata(Some(&["orders"]))
+        .metadata(Some(&["orders"]), false)
         .await
         .unwrap();
     let replicas: Vec<_> = metadata.topics[0]

@@ -16,7 +16,6 @@ use ottla_amqp::Amqp;
 use ottla_config::{Config, HostPort};
 use ottla_net::Network;
 use ottla_server::Context;
-use ottla_state::metadata::ClusterVersion;
 
 use crate::cluster::fleet::{self, FleetPlan};
 use crate::links::TICK;
@@ -104,7 +103,6 @@ fn accepted_messages_are_delivered_and_groups_stay_in_order_under_faults() {
     own_process!(seeded);
     for seed in crate::seeds(2) {
         let mut tuning = crate::tuning::drawn(seed);
-        tuning.bootstrap_version = ClusterVersion::NEWEST;
         tuning.rest_after = (tuning.rest_after * 20).clamp(TICK * 10, Duration::from_secs(2));
         let plan = FleetPlan {
             seed,

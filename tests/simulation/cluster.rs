@@ -34,7 +34,6 @@ mod stalled_reassignment;
 mod stranded_producer;
 mod tests;
 mod trims;
-mod upgrade;
 mod wal;
 mod write_cost;
 mod write_latency;
@@ -45,7 +44,6 @@ use std::time::Duration;
 use clients::{ClientContext, Producer};
 use evidence::Evidence;
 use ottla_base::flaws::Flaw;
-use ottla_state::metadata::ClusterVersion;
 use schedule::{BROKERS, Step};
 use sim_cluster::{FaultReport, SimCluster};
 use tokio::task::JoinSet;
@@ -89,10 +87,6 @@ struct Plan {
     /// Whether acknowledged records may be lost, because the faults exceed what the topic's
     /// durability setting tolerates.
     may_lose: bool,
-    /// The cluster version at which the cluster starts. With `None`, the seed selects it.
-    bootstrap_version: Option<ClusterVersion>,
-    /// Whether a client raises the cluster version. Set by [`Plan::add_upgrade`].
-    upgrades: bool,
 }
 
 impl Plan {
@@ -116,8 +110,6 @@ impl Plan {
             moves: false,
             tells: false,
             may_lose: false,
-            bootstrap_version: None,
-            upgrades: false,
         }
     }
 }
@@ -182,11 +174,6 @@ fn run_plan(plan: &Plan) -> Outcome {
     listen();
     crate::panics::watch();
     let room = SimCluster::new(plan.seed, |_| {}, None);
-    if let Some(version) = plan.bootstrap_version {
-        let mut tuning = crate::tuning::drawn(plan.seed);
-        tuning.bootstrap_version = version;
-        room.tune(tuning);
-    }
     let stage = ClientContext {
         history: Shared::default(),
         evidence: Evidence::default(),
@@ -293,9 +280,6 @@ async fn drive(stage: &ClientContext, plan: &Plan) {
     stage.create_topic(&mut turn).await;
     stage.cluster.begin();
     let (mut lookers, mut producers, mut movers) = (JoinSet::new(), JoinSet::new(), JoinSet::new());
-    if plan.upgrades {
-        movers.spawn(stage.clone().raise_cluster_version(turn.rotate_left(53)));
-    }
     for broker in 0..BROKERS {
         lookers.spawn(stage.clone().probe(broker));
         if plan.tells {

@@ -140,7 +140,7 @@ fn run(seed: u64, cast: GroupSet, bug: Option<Bug>) -> Outcome {
 fn play(seed: u64, cast: GroupSet, bug: Option<Bug>) -> Outcome {
     crate::cluster::listen();
     let world = SimBroker::new(seed);
-    world.tune(cast.tuning(seed));
+    world.tune(crate::tuning::drawn(seed));
     let front = Arc::new(CoordinatorProxy::new(bug));
     world.configure(short_sessions, Some(Arc::clone(&front) as _));
     let stage = GroupContext {

@@ -20,7 +20,6 @@ pub mod world;
 use std::time::Duration;
 
 use ottla_base::flaws::Flaw;
-use ottla_state::metadata::ClusterVersion;
 use world::World;
 
 use crate::cluster::fleet::{self, FleetPlan};
@@ -36,7 +35,6 @@ impl<S: AsyncFn(&World) + Copy + Send + 'static> Script for S {}
 /// Runs a script, and returns the violations.
 fn run(seed: u64, flaw: Option<Flaw>, script: impl Script) -> Vec<String> {
     let mut tuning = crate::tuning::drawn(seed);
-    tuning.bootstrap_version = ClusterVersion::NEWEST;
     tuning.rest_after = (tuning.rest_after * 20).clamp(TICK * 10, Duration::from_secs(2));
     let plan = FleetPlan {
         seed,

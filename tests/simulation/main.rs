@@ -10,7 +10,6 @@
 #[macro_use]
 mod own_process;
 
-#[cfg(feature = "amqp")]
 mod amqp;
 mod bugs;
 mod client;
@@ -26,7 +25,6 @@ mod runner;
 mod sim_broker;
 mod storage;
 mod switch;
-#[cfg(feature = "tables")]
 mod tables;
 mod transactions;
 mod tuning;

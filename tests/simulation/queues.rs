@@ -26,7 +26,6 @@ use ottla_base::clock::Clock;
 use ottla_base::flaws::Flaw;
 use ottla_base::ids::{LogId, TopicId};
 use ottla_config::Config;
-use ottla_state::metadata::ClusterVersion;
 use producer::Producer;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -208,7 +207,6 @@ fn play(plan: &Plan) -> Outcome {
     crate::panics::watch();
     let cluster = SimCluster::new(plan.seed, allow_short_timeouts, None);
     let mut tuning = crate::tuning::drawn(plan.seed);
-    tuning.bootstrap_version = ClusterVersion::NEWEST;
     tuning.rest_after += plan.stays_awake;
     cluster.tune(tuning);
     if let Some(flaw) = plan.flaw {

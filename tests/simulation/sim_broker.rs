@@ -420,7 +420,6 @@ impl SimBroker {
     }
 
     /// Runs a service beside every later process.
-    #[cfg(feature = "tables")]
     pub fn set_service(&self, service: Service) {
         self.lock().service = Some(service);
     }
@@ -681,7 +680,6 @@ impl SimBroker {
             (state.store.clone(), state.service)
         };
         let (source, network) = (self.lock().link_source.clone(), Arc::clone(&env.network));
-        #[cfg(feature = "amqp")]
         let amqp_config = config.clone();
         match Broker::start_with_store(config, env, tuning, store).await {
             Ok(broker) => {
@@ -692,7 +690,6 @@ impl SimBroker {
                 }
                 let (deeds, running) =
                     (Arc::clone(&self.lock().deeds), Arc::clone(broker.context()));
-                #[cfg(feature = "amqp")]
                 let amqp = crate::amqp::start(&running, &network, &amqp_config).await;
                 let links =
                     source.map(|it| ottla_link::Links::start(&running, network, Box::new(it)));
@@ -704,7 +701,6 @@ impl SimBroker {
                     () = activity.watch_replicas(&running), if is_polled => {}
                 }
                 drop((links, running));
-                #[cfg(feature = "amqp")]
                 OptionFuture::from(amqp.map(ottla_amqp::Amqp::close)).await;
                 let stopped = broker.stop().await;
                 let mut state = self.lock();

@@ -10,7 +10,6 @@ use ottla_log::disk::mem_disk::MemDisk;
 use ottla_log::disk::{Disk, Open};
 use ottla_log::wal;
 use ottla_server::Context;
-use ottla_state::metadata::ClusterVersion;
 
 use crate::draw;
 
@@ -34,19 +33,15 @@ pub fn tuning(wal_file_bytes: u64, rest_after: Duration) -> Tuning {
 }
 
 /// Returns the tuning for a seed. One seed in eleven disables the WAL, and one uses the production
-/// sizes and timeouts. One seed in five runs at cluster version 4, which sends appends over gRPC.
+/// sizes and timeouts.
 pub fn drawn(seed: u64) -> Tuning {
     let mut state = seed ^ 0x7e57;
     let rest_after = Duration::from_millis(10 * draw(&mut state, 4));
-    let mut drawn = match seed % 11 {
+    match seed % 11 {
         6 => tuning(0, rest_after),
         9 => Tuning::default(),
         _ => tuning((32 << 10) << draw(&mut state, 4), rest_after),
-    };
-    if seed % 5 == 4 {
-        drawn.bootstrap_version = ClusterVersion::SECURITY;
     }
-    drawn
 }
 
 /// Returns the number of Raft shards for a broker's seed: 1, 2 or 3.

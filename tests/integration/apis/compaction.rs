@@ -8,7 +8,6 @@ use ottla_protocol::record::{BatchBuilder, NewRecord, Producer};
 use serde_json::Value;
 
 use crate::apis::kit::Server;
-use crate::apis::levels::{LEVEL, update};
 use crate::apis::released::first_release;
 use crate::apis::txn_commands::{run, run_json, wait_until, words};
 use crate::support::cli::ottla;
@@ -178,16 +177,9 @@ fn retention_deletes_compacted_segments_after_the_cleanup_policy_changes() {
 }
 
 #[test]
-fn a_first_release_cluster_compacts_only_after_its_upgrade() {
-    let server = with_table(first_release(), "max.compaction.lag.ms=1");
+fn a_migrated_cluster_compacts() {
+    let server = with_table(first_release(), "");
     write(&server, "a=1 a=2", 1);
-    waits_for(&server, "`ottla cluster upgrade`");
-    assert!(refusal(&server, "table", 1).contains("ottla cluster upgrade"));
-    assert_eq!(read(&server), "0a,1a,");
-    assert_eq!(
-        update(&mut server.connect(), LEVEL, 3, false),
-        ErrorCode::NONE
-    );
     run(&server, "topic compact table", "");
     assert_eq!(read(&server), "1a,");
 }

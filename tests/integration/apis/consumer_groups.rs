@@ -15,25 +15,12 @@ use ottla_protocol::messages::*;
 use ottla_protocol::value::Text;
 
 use crate::apis::kit::{Client, Server};
+use crate::support::coordinator::await_all_groups;
 
 pub const GROUP: &str = "modern";
 pub const TOPIC: &str = "read";
 /// The version of the offset APIs with topic names and member epochs.
 const OFFSETS_VERSION: i16 = 9;
-
-pub fn find_coordinator(client: &mut Client) {
-    let request = FindCoordinatorRequest {
-        coordinator_keys: vec![GROUP.into()],
-        ..Default::default()
-    };
-    let found = client.ask(&request).coordinators.remove(0);
-    assert_eq!(
-        found.error_code,
-        ErrorCode::NONE,
-        "{:?}",
-        found.error_message
-    );
-}
 
 /// The client-side state of a group member.
 #[derive(Clone, Default)]
@@ -145,7 +132,7 @@ fn member_epochs_assignments_and_committed_offsets_survive_power_cuts() {
         let mut server = Server::start_page_cache_with(&disk, "first", |_| {});
         let mut client = server.as_ref().unwrap().connect();
         client.create_topic(TOPIC, 4);
-        find_coordinator(&mut client);
+        await_all_groups(&mut client);
         let (mut a, mut b) = (
             Member {
                 id: "a",
@@ -180,7 +167,7 @@ fn member_epochs_assignments_and_committed_offsets_survive_power_cuts() {
         }
         let server = server.expect("nobody cuts its power");
         let mut client = server.connect();
-        find_coordinator(&mut client);
+        await_all_groups(&mut client);
         assert!(
             a.fetch(&mut client) >= acked,
             "group-offset-regress: {} after {acked}",
@@ -208,7 +195,7 @@ fn a_regex_subscription_picks_up_newly_created_topics() {
     let mut client = server.connect();
     client.create_topic("orders-1", 2);
     client.create_topic("bills", 2);
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     let mut member = Member {
         id: "a",
         regex: Some("orders-.*|.*offsets"),
@@ -255,7 +242,7 @@ fn a_regex_that_targets_the_offsets_topic_is_assigned_its_partitions() {
     let server = Server::start_page_cache_with(&disk, "first", |_| {}).unwrap();
     let mut client = server.connect();
     client.create_topic("orders", 2);
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     let mut member = Member {
         id: "a",
         regex: Some("__consumer_.*"),

@@ -13,9 +13,10 @@ use ottla_protocol::messages::sync_group::SyncGroupRequestAssignment;
 use ottla_protocol::messages::*;
 use serde_json::{Value, json};
 
-use crate::apis::consumer_groups::{GROUP as MODERN, Member, TOPIC, find_coordinator};
+use crate::apis::consumer_groups::{GROUP as MODERN, Member, TOPIC};
 use crate::apis::kit::{Client, Server};
 use crate::support::cli::{ottla, output_text};
+use crate::support::coordinator::await_all_groups;
 
 const CLASSIC: &str = "classic";
 /// Exit codes.
@@ -28,7 +29,7 @@ fn server() -> Server {
     let mut client = server.connect();
     client.create_topic(TOPIC, 4);
     (0..4).for_each(|partition| assert_eq!(client.produce(TOPIC, partition, 10, 10), 0));
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     server
 }
 

@@ -14,6 +14,7 @@ use ottla_protocol::messages::sync_group::SyncGroupRequestAssignment;
 use ottla_protocol::messages::*;
 
 use crate::apis::kit::{Client, Server};
+use crate::support::coordinator::await_all_groups;
 
 /// A JoinGroup version in which a new member joins with one request.
 const JOIN_VERSION: i16 = 3;
@@ -144,17 +145,6 @@ fn commit(client: &mut Client, group: &str, topic: &str, offsets: &[(i32, i64)])
     );
 }
 
-fn find_coordinator(client: &mut Client) {
-    let request = FindCoordinatorRequest {
-        coordinator_keys: vec!["any".into()],
-        ..Default::default()
-    };
-    assert_eq!(
-        client.ask(&request).coordinators[0].error_code,
-        ErrorCode::NONE
-    );
-}
-
 #[test]
 fn lag_is_reported_by_group_and_topic_even_for_group_names_that_need_escaping() {
     let server = start();
@@ -164,7 +154,7 @@ fn lag_is_reported_by_group_and_topic_even_for_group_names_that_need_escaping() 
         "before there are groups"
     );
     let mut client = server.connect();
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     for topic in ["a", "b.c"] {
         client.create_topic(topic, 3);
         client.produce(topic, 0, 100, 10);
@@ -203,7 +193,7 @@ fn lag_is_reported_by_group_and_topic_even_for_group_names_that_need_escaping() 
         one(&samples, "ottla_groups", &[("state", "Empty")]),
         Some(10.0)
     );
-    assert_eq!(one(&samples, "ottla_group_topics_left_out", &[]), Some(0.0));
+    assert_eq!(one(&samples, "ottla_group_topics_omitted", &[]), Some(0.0));
 
     client.produce("b.c", 2, 5, 10);
     client.produce("b.c", 0, 5, 10);
@@ -240,7 +230,7 @@ fn members_are_counted_and_a_group_without_commits_has_no_lag_series() {
     let server = start();
     let mut client = server.connect();
     client.create_topic("a", 1);
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     let join = JoinGroupRequest {
         group_id: "readers".into(),
         session_timeout_ms: 30_000,
@@ -307,7 +297,7 @@ fn members_are_counted_and_a_group_without_commits_has_no_lag_series() {
 fn lag_series_are_capped_at_1000_and_omitted_series_are_counted() {
     let server = start();
     let mut client = server.connect();
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     client.create_topic("a", 1);
     client.produce("a", 0, 10, 10);
     for number in (0..1003).rev() {
@@ -316,7 +306,7 @@ fn lag_series_are_capped_at_1000_and_omitted_series_are_counted() {
     commit(&mut client, &"a".repeat(256), "a", &[(0, 3)]);
     let samples = scrape(&server);
     assert_eq!(series(&samples), 1000);
-    assert_eq!(one(&samples, "ottla_group_topics_left_out", &[]), Some(4.0));
+    assert_eq!(one(&samples, "ottla_group_topics_omitted", &[]), Some(4.0));
     assert_eq!(
         one(&samples, "ottla_groups", &[("state", "Empty")]),
         Some(1004.0)

@@ -26,6 +26,7 @@ use ottla_state::groups::{Effects, GroupResponse, Ticket};
 
 use crate::apis::fetch::request;
 use crate::apis::kit::{Client, Server, topic};
+use crate::support::coordinator::await_all_groups;
 
 const GROUP: &str = "readers";
 const TOPIC: &str = "read";
@@ -33,20 +34,6 @@ const TOPIC: &str = "read";
 const JOIN_VERSION: i16 = 3;
 /// The last version of Fetch with topic names.
 const FETCH_VERSION: i16 = 12;
-
-fn find_coordinator(client: &mut Client) {
-    let request = FindCoordinatorRequest {
-        coordinator_keys: vec![GROUP.into()],
-        ..Default::default()
-    };
-    let found = client.ask(&request).coordinators.remove(0);
-    assert_eq!(
-        found.error_code,
-        ErrorCode::NONE,
-        "{:?}",
-        found.error_message
-    );
-}
 
 fn join(member_id: &Text) -> JoinGroupRequest {
     JoinGroupRequest {
@@ -150,7 +137,7 @@ fn acknowledged_offsets_and_group_membership_survive_power_cuts() {
         let server = start(&disk, "first").unwrap();
         let mut client = server.connect();
         client.create_topic(TOPIC, 1);
-        find_coordinator(&mut client);
+        await_all_groups(&mut client);
         let reader = member(&mut client);
         let (mut acked, mut server) = (-1, Some(server));
         for life in 0..4u64 {
@@ -173,7 +160,7 @@ fn acknowledged_offsets_and_group_membership_survive_power_cuts() {
         }
         let server = server.expect("nobody cuts its power");
         let mut client = server.connect();
-        find_coordinator(&mut client);
+        await_all_groups(&mut client);
         assert!(
             fetch(&mut client) >= acked,
             "group-offset-regress: {} after {acked}",
@@ -221,7 +208,7 @@ fn a_group_recovers_from_power_cuts_after_the_offsets_log_start_advances() {
         "{:?}",
         created.topics[0].error_message
     );
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     let reader = member(&mut client);
     let mut other = server.connect();
     let first_kept = |client: &mut Client| {
@@ -262,7 +249,7 @@ fn deleting_a_topic_deletes_its_committed_offsets() {
     let server = start(&disk, "first").unwrap();
     let mut client = server.connect();
     client.create_topic(TOPIC, 1);
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     let nobody = JoinGroupResponse {
         generation_id: -1,
         ..Default::default()
@@ -291,7 +278,7 @@ fn offsets_stored_without_a_topic_id_are_eventually_deleted_with_their_topic() {
     let server = start(&disk, "first").unwrap();
     let mut client = server.connect();
     client.create_topic(TOPIC, 1);
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     let nobody = JoinGroupResponse {
         generation_id: -1,
         ..Default::default()
@@ -320,7 +307,7 @@ fn shutdown_completes_pending_join_group_and_fetch_requests() {
     let server = start(&disk, "first").unwrap();
     let mut client = server.connect();
     client.create_topic(TOPIC, 1);
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     let first = member(&mut client);
     let mut other = server.connect();
     other.send(JOIN_VERSION, &join(&Text::default()));
@@ -383,7 +370,7 @@ fn the_coordinator_recovers_from_a_panic_in_one_request() {
     let server = start_tampered(Arc::new(Bug::default()));
     let mut client = server.connect();
     client.create_topic(TOPIC, 1);
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     let first = client.ask_in(JOIN_VERSION, &join(&Text::default()));
     assert_ne!(
         first.error_code,
@@ -400,7 +387,7 @@ fn clients_cannot_produce_to_the_offsets_topic() {
     let disk = MemDisk::inline();
     let server = start(&disk, "first").unwrap();
     let mut client = server.connect();
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     let refused = client.try_produce("__consumer_offsets", 0, 1, 10);
     assert_eq!(refused, Err(ErrorCode::INVALID_TOPIC_EXCEPTION));
 }
@@ -411,7 +398,7 @@ fn join_group_rejects_oversized_instance_ids_and_protocol_lists_and_caps_member_
     let server = start(&disk, "first").unwrap();
     let mut client = server.connect();
     client.create_topic(TOPIC, 1);
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     let long: Text = "i".repeat(32_760).as_str().into();
     let instance = JoinGroupRequest {
         group_instance_id: Some(long.clone()),
@@ -445,7 +432,7 @@ fn offsets_are_committed_and_fetched_by_topic_id() {
     let server = start(&MemDisk::inline(), "boot").unwrap();
     let mut client = server.connect();
     let id = client.create_topic(TOPIC, 1);
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     let none = TopicId([9; 16]);
     let mut committer = server.connect();
     let mut commit = |id| {
@@ -559,7 +546,7 @@ fn a_coordinator_that_cannot_commit_returns_retriable_errors() {
     let server = start_tampered(tamper.clone());
     let mut client = server.connect();
     client.create_topic(TOPIC, 1);
-    find_coordinator(&mut client);
+    await_all_groups(&mut client);
     tamper.0.store(true, Ordering::Relaxed);
     for version in crate::apis::kit::versions::<OffsetFetchRequest>() {
         let groups = vec![OffsetFetchRequestGroup {

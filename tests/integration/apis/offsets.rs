@@ -209,7 +209,7 @@ fn delete_records_advances_the_log_start_offset_for_list_offsets() {
     );
     let metrics = server.metrics();
     assert!(
-        metrics.contains("ottla_log_start_moves_total 2\n"),
+        metrics.contains("ottla_log_start_offset_advances_total 2\n"),
         "the start moved twice:\n{metrics}"
     );
 }

@@ -1,6 +1,7 @@
 //! `ottla produce` and `ottla consume` as users run them: arguments, piped input, and every way to
 //! leave a group.
 
+use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ExitStatus};
 
@@ -79,7 +80,7 @@ fn a_key_separator_missing_from_every_line_is_an_error() {
 }
 
 #[test]
-fn produce_strips_bom_and_crlf_unless_raw_and_rejects_utf_16() {
+fn produce_strips_bom_and_crlf_unless_raw() {
     let server = Server::start();
     output_text(
         server.address(),
@@ -96,16 +97,73 @@ fn produce_strips_bom_and_crlf_unless_raw_and_rejects_utf_16() {
         output_text(server.address(), &["consume", "bytes", "-e"], b""),
         "\u{feff}a\r\n"
     );
-    let wide: Vec<u8> = "\u{feff}a\nb\n"
-        .encode_utf16()
-        .flat_map(u16::to_le_bytes)
-        .collect();
-    let refused = ottla(server.address(), &["produce", "wide"], &wide);
-    let message = String::from_utf8(refused.stderr).unwrap();
-    assert!(
-        refused.status.code() == Some(USAGE) && message.contains("UTF-16"),
-        "{message}"
+}
+
+#[test]
+fn raw_lines_keep_bytes_that_are_not_text() {
+    let server = Server::start();
+    let input = b"\xff\xfea\0\r\n\x1f\x8b\n";
+    output_text(server.address(), &["produce", "bytes", "--raw"], input);
+    let consumed = ottla(server.address(), &["consume", "bytes", "-e"], b"");
+    assert_eq!(consumed.stdout, input);
+
+    let both = ["produce", "bytes", "--raw", "--encoding", "utf-16le"];
+    assert_eq!(
+        ottla(server.address(), &both, b"").status.code(),
+        Some(USAGE)
     );
+}
+
+#[test]
+fn lines_are_decoded_by_their_mark_or_their_named_encoding() {
+    let server = Server::start();
+    let wide = |text: &str, unit: fn(u16) -> [u8; 2]| -> Vec<u8> {
+        text.encode_utf16().flat_map(unit).collect()
+    };
+    let (marked, unmarked) = ("\u{feff}é\r\nb\r\n", "é\nb\n");
+    for (topic, flags, input) in [
+        ("little", "", wide(marked, u16::to_le_bytes)),
+        ("big", "", wide(marked, u16::to_be_bytes)),
+        (
+            "unmarked",
+            "--encoding utf-16le",
+            wide(unmarked, u16::to_le_bytes),
+        ),
+        ("legacy", "--encoding windows-1252", b"\xe9\nb\n".to_vec()),
+    ] {
+        let mut arguments = vec!["produce", topic];
+        arguments.extend(flags.split_whitespace());
+        output_text(server.address(), &arguments, &input);
+        assert_eq!(records(&server, topic), ["-1:=é", "-1:=b"], "{topic}");
+    }
+}
+
+#[test]
+fn a_nul_is_allowed_as_the_key_separator() {
+    let server = Server::start();
+    output_text(server.address(), &["produce", "t", "-K", r"\0"], b"k\0v\n");
+    assert_eq!(records(&server, "t"), ["1:k=v"]);
+}
+
+#[test]
+fn an_invalid_line_stops_a_pipe_there_and_a_file_before_its_first_line() {
+    let server = Server::start();
+    let piped = ottla(server.address(), &["produce", "t"], b"a\nb\xff\nc\n");
+    assert_eq!(piped.status.code(), Some(1), "{piped:?}");
+    assert_eq!(records(&server, "t"), ["-1:=a"]);
+
+    // The invalid line is far beyond the first read.
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let valid = "line\n".repeat(50_000);
+    std::fs::write(file.path(), [valid.as_bytes(), b"\xff\n"].concat()).unwrap();
+    let refused = command(server.address(), &["produce", "t"])
+        .stdin(File::open(file.path()).unwrap())
+        .output()
+        .unwrap();
+    let message = String::from_utf8(refused.stderr).unwrap();
+    assert_eq!(refused.status.code(), Some(1), "{message}");
+    assert!(message.contains("line 50001: "), "{message}");
+    assert_eq!(records(&server, "t"), ["-1:=a"]);
 }
 
 /// A consumer process in the group `desk`, and its output.

@@ -4,7 +4,6 @@ use serde_json::{Value, json};
 
 use crate::apis::group_metrics::{one, scrape};
 use crate::apis::kit::Server;
-use crate::apis::released::{golden, open};
 use crate::apis::share_kit::*;
 use crate::apis::transactions_kit::until;
 use crate::apis::txn_commands::{run, run_json, words};
@@ -95,25 +94,6 @@ fn create_adds_safe_defaults_only_to_what_is_new() {
         );
         assert_eq!(risks(&created, "kind"), ["no_dead_letter_topic"]);
     }
-}
-
-#[test]
-fn create_works_before_an_upgrade_and_names_the_remaining_steps() {
-    let server = open(&golden("data-level-12"));
-    let created = run_json(&server, "queue create mail");
-    assert_eq!(created["risks"], json!([]));
-    assert_eq!(describe(&server, "mail")["discarded"], Value::Null);
-    assert!(run(&server, "queue describe mail", "").contains("`ottla cluster upgrade`"));
-
-    let warning = created["warnings"][0].as_str().unwrap();
-    let mut commands = warning.split('`').skip(1).step_by(2);
-    assert_eq!(commands.next(), Some("ottla cluster upgrade"));
-    let upgrade = || ottla(server.address(), &words("cluster upgrade --apply"), b"");
-    until(upgrade, |it| it.status.success());
-    commands.for_each(|it| run_fix(&server, it));
-    let queue = describe(&server, "mail");
-    assert_eq!(queue["configs"]["share.retention.hold"], "true");
-    assert_eq!(queue["risks"], json!([]));
 }
 
 #[test]

@@ -15,7 +15,7 @@ fn compared(server: &Server) -> u64 {
     let text = server.metrics();
     let line = text
         .lines()
-        .find_map(|line| line.strip_prefix("ottla_partitions_compared_total "));
+        .find_map(|line| line.strip_prefix("ottla_partitions_reconciled_total "));
     line.expect("it is counted").parse().unwrap()
 }
 

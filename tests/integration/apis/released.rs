@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use ottla_base::clock::{Clock, SystemClock};
-use ottla_config::Config;
+use ottla_config::{Config, MigrationEffect};
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
@@ -17,7 +17,10 @@ use ottla_protocol::messages::{
 use ottla_protocol::record::read_records;
 
 use crate::apis::kit::{Client, Server};
+use crate::apis::levels::{MIGRATED, level};
 use crate::support::client::produce;
+use crate::support::cluster::eventually;
+use crate::support::coordinator::await_group;
 use crate::support::server::copy;
 use crate::support::share;
 
@@ -70,6 +73,8 @@ const WITH_STORAGE: [&str; 4] = [
     "data-level-11",
     "data-level-17",
 ];
+/// The directories that used a store without a lease, so that their migration claims it.
+pub const WITHOUT_LEASE: [&str; 2] = ["data-level-9", "data-level-10"];
 /// The directories that were written with `--deletions`.
 const WITH_DELETIONS: [&str; 1] = ["data-level-11"];
 /// The directories that were written with `--balancer`.
@@ -145,21 +150,15 @@ fn committed(client: &mut Client) -> i64 {
         groups,
         ..Default::default()
     };
-    loop {
-        let group = client.ask(&request).groups.remove(0);
-        match group.error_code {
-            // After a start the coordinator has to load its groups first.
-            ErrorCode::COORDINATOR_LOAD_IN_PROGRESS | ErrorCode::NOT_COORDINATOR => {
-                std::thread::yield_now()
-            }
-            ErrorCode::NONE => return group.topics[0].partitions[0].committed_offset,
-            code => panic!("{code:?}"),
-        }
-    }
+    await_group(client, "readers");
+    let group = client.ask(&request).groups.remove(0);
+    assert_eq!(group.error_code, ErrorCode::NONE);
+    group.topics[0].partitions[0].committed_offset
 }
 
 /// Checks that all data written by `tests/golden/make` is present and that writes can continue.
-fn check(client: &mut Client, released: &str) {
+pub fn check(client: &mut Client, released: &str) {
+    assert_eq!(level(client), MIGRATED, "{released}");
     let has_queues = WITH_QUEUES.contains(&released);
     let metadata = client.ask(&MetadataRequest {
         topics: None,
@@ -276,39 +275,27 @@ fn queue_state(client: &mut Client, group: &str) -> (i64, i64, i64) {
     let request = OttlaDescribeQueuesRequest {
         group_id: group.into(),
     };
-    loop {
-        let response = client.ask(&request);
-        let partition = response.partitions.first();
-        match partition.map_or(response.error_code, |partition| partition.error_code) {
-            // After a start, the coordinator and the partition first need a leader.
-            ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
-            | ErrorCode::NOT_COORDINATOR
-            | ErrorCode::NOT_LEADER_OR_FOLLOWER => std::thread::yield_now(),
-            ErrorCode::NONE => {
-                let partition = partition.unwrap();
-                return (
-                    partition.start_offset,
-                    partition.lag,
-                    partition.dead_letters,
-                );
-            }
-            code => panic!("{code:?}"),
-        }
-    }
+    await_group(client, group);
+    let describe = || {
+        let mut response = client.ask(&request);
+        assert_eq!(response.error_code, ErrorCode::NONE);
+        response.partitions.remove(0)
+    };
+    let partition = eventually("the partition has a leader", describe, |it| {
+        it.error_code == ErrorCode::NONE
+    });
+    (
+        partition.start_offset,
+        partition.lag,
+        partition.dead_letters,
+    )
 }
 
 /// Acquires all available records of `jobs`, and returns their offsets and delivery counts.
 fn acquire_jobs(client: &mut Client, group: &str) -> Vec<(i64, i16)> {
-    let joined = loop {
-        let response = client.ask(&share::join(group, "member", &["jobs"]));
-        match response.error_code {
-            ErrorCode::COORDINATOR_LOAD_IN_PROGRESS | ErrorCode::NOT_COORDINATOR => {
-                std::thread::yield_now()
-            }
-            ErrorCode::NONE => break response,
-            code => panic!("{code:?}"),
-        }
-    };
+    await_group(client, group);
+    let joined = client.ask(&share::join(group, "member", &["jobs"]));
+    assert_eq!(joined.error_code, ErrorCode::NONE);
     let topic = joined.assignment.unwrap().topic_partitions[0].topic_id;
 
     let mut acquired = Vec::new();
@@ -390,11 +377,25 @@ pub fn golden(name: &str) -> PathBuf {
 }
 
 pub fn open(directory: &Path) -> Server {
-    let adjust = |config: &mut Config| config.groups.offsets_retention_minutes = u32::MAX;
+    open_accepting(directory, None)
+}
+
+fn open_accepting(directory: &Path, effect: Option<MigrationEffect>) -> Server {
+    let adjust = |config: &mut Config| {
+        config.groups.offsets_retention_minutes = u32::MAX;
+        config.cluster.migrate_accept = Vec::from_iter(effect);
+    };
     Server::builder().copy_of(directory).config(adjust).start()
 }
 
-/// Starts a broker on a data directory from the first release (cluster version 1).
+/// Returns the only consent that the migration of a directory may need.
+fn consent(released: &str) -> Option<MigrationEffect> {
+    WITHOUT_LEASE
+        .contains(&released)
+        .then_some(MigrationEffect::Bucket)
+}
+
+/// Starts a broker on a data directory from the first release, which it migrates.
 pub fn first_release() -> Server {
     open(&golden(RELEASED[0]))
 }
@@ -402,7 +403,7 @@ pub fn first_release() -> Server {
 #[test]
 fn data_directories_from_released_versions_are_fully_readable() {
     for released in RELEASED {
-        let server = open(&golden(released));
+        let server = open_accepting(&golden(released), consent(released));
         check(&mut server.connect(), released);
     }
 }
@@ -416,7 +417,7 @@ fn data_directories_from_released_versions_are_fully_readable_when_marked_unclea
         let clean = std::fs::read_to_string(&life).unwrap();
         assert_eq!(clean.contains("\"clean\""), !KILLED.contains(&released));
         std::fs::write(&life, clean.replace("\"clean\"", "\"running\"")).unwrap();
-        let server = open(killed.path());
+        let server = open_accepting(killed.path(), consent(released));
         check(&mut server.connect(), released);
     }
 }

@@ -1,4 +1,4 @@
-//! Tests the upgrade to cluster version 13, and the share group state that this version stores (see
+//! Tests the share group state that cluster versions 12 and 13 store (see
 //! `tests/golden/make --outcomes`).
 
 use ottla_base::clock::Clock;
@@ -7,11 +7,9 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::OttlaAcknowledgeRequest;
 use ottla_protocol::messages::admin::Delivery;
 use ottla_protocol::record::Record;
-use ottla_protocol::value::Text;
 
-use crate::apis::configs::{self, SET, alter, alter_response, config};
+use crate::apis::configs::{self, SET, alter, config};
 use crate::apis::kit::{Client, Server};
-use crate::apis::levels::{LEVEL, update};
 use crate::apis::released::{WITH_OUTCOMES, batches, golden, open};
 use crate::apis::share_kit::{
     ACCEPT, Admin, GROUP, REJECT, TOPIC, Worker, acquired, now_ms, records,
@@ -57,23 +55,10 @@ fn first_record(client: &mut Client, topic: &str) -> Record {
     records(batches(client, topic, 0).remove(0)).remove(0)
 }
 
-#[track_caller]
-fn assert_names_the_upgrade(message: Option<Text>) {
-    let message = message.expect("the request is refused");
-    assert!(message.contains("ottla cluster upgrade"), "{message}");
-}
-
 #[test]
-fn the_configs_of_safe_queues_need_cluster_version_13() {
+fn a_migrated_queue_takes_the_configs_of_safe_queues() {
     let server = open(&golden("data-level-12"));
     let mut client = server.connect();
-    for (resource, name, value) in NEW_CONFIGS {
-        let response = alter_response(&mut client, resource, TOPIC, &[(name, SET, Some(value))]);
-        assert_eq!(response.error_code, ErrorCode::INVALID_CONFIG, "{name}");
-        assert_names_the_upgrade(response.error_message);
-    }
-
-    assert_eq!(update(&mut client, LEVEL, 13, false), ErrorCode::NONE);
     for (resource, name, value) in NEW_CONFIGS {
         let code = alter(&mut client, resource, TOPIC, &[(name, SET, Some(value))]);
         assert_eq!(code, ErrorCode::NONE, "{name}");
@@ -81,28 +66,22 @@ fn the_configs_of_safe_queues_need_cluster_version_13() {
 }
 
 #[test]
-fn reject_reasons_and_counts_begin_with_cluster_version_13() {
+fn a_queue_of_cluster_version_12_counts_outcomes_from_its_migration_on() {
     let server = open(&golden("data-level-12"));
     let mut admin = Admin::connect(server.address());
     let mut worker = Worker::join(server.address(), GROUP, "one");
-    admin.write("third");
-    let [before, rejected, after] = [(); 3].map(|()| acquired(&worker.acquire(1))[0]);
+    let [rejected, accepted] = [(); 2].map(|()| acquired(&worker.acquire(1))[0]);
     let reject = OttlaAcknowledgeRequest {
         reason: Some("no such customer".into()),
         ..acknowledgement(&worker, rejected, REJECT)
     };
 
-    worker.acknowledge(before.0..=before.0, ACCEPT);
-    assert_names_the_upgrade(admin.client.ask_in(1, &reject).error_message);
-    assert_eq!(admin.describe(GROUP).outcomes, []);
-
-    assert_eq!(update(&mut admin.client, LEVEL, 13, false), ErrorCode::NONE);
     assert_eq!(
         outcomes(&mut admin, GROUP),
         ["dead_lettered=1"],
         "earlier accepts are unknown"
     );
-    worker.acknowledge(after.0..=after.0, ACCEPT);
+    worker.acknowledge(accepted.0..=accepted.0, ACCEPT);
     assert_eq!(admin.client.ask_in(1, &reject).error_code, ErrorCode::NONE);
     until(
         || outcomes(&mut admin, GROUP),

@@ -1,6 +1,6 @@
 //! Tests the state that cluster version 17 stores (see `tests/golden/make --tenants`).
 //!
-//! The scripts in `tests/features` check tables and AMQP, which this build may lack.
+//! The scripts in `tests/features` check its tables and AMQP subscriptions.
 
 use std::process::Output;
 

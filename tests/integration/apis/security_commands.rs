@@ -288,7 +288,7 @@ fn acls_are_enforced_and_acl_why_reports_the_deciding_acl() {
             && why("--host 10.0.0.1").starts_with("allowed")
     );
     assert_eq!(
-        desk.json("acl why --principal admin --cluster --operation alter")["answers"][0]["reason"],
+        desk.json("acl why --principal admin --cluster --operation alter")["decisions"][0]["reason"],
         "super_user"
     );
 

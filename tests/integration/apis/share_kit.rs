@@ -23,11 +23,11 @@ use ottla_protocol::messages::*;
 use ottla_protocol::record::{BatchBuilder, NewRecord, Record, read_records};
 
 use crate::apis::configs::{self, SET, alter};
-use crate::apis::consumer_groups::find_coordinator;
 use crate::apis::group_metrics::{one, scrape};
 use crate::apis::kit::{Client, Server};
 use crate::apis::transactions_kit::until;
 use crate::support::client::produce;
+use crate::support::coordinator::await_all_groups;
 pub use crate::support::share::{ACCEPT, GAP, REJECT, RELEASE, RENEW};
 
 pub const TOPIC: &str = "jobs";
@@ -102,7 +102,7 @@ pub struct Admin {
 impl Admin {
     pub fn connect(address: SocketAddr) -> Self {
         let mut client = Client::connect(address);
-        find_coordinator(&mut client);
+        await_all_groups(&mut client);
         Self { client }
     }
 

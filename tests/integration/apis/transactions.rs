@@ -1,5 +1,5 @@
 //! Tests transactions that span many partitions, are abandoned, or lose their topic, records or
-//! disk space. Also tests the cluster version that transactions require.
+//! disk space. Also tests the transaction version that a broker advertises.
 
 use bytes::Bytes;
 use ottla_base::ids::{ProducerId, Timestamp};
@@ -16,7 +16,7 @@ use ottla_replica::{AppendWaitResult, SubmitError};
 use ottla_state::transaction_state::Admission;
 
 use crate::apis::kit::{Client, Server, api_versions};
-use crate::apis::levels::{LEVEL, level, update};
+use crate::apis::levels::update;
 use crate::apis::offsets::delete as delete_records;
 use crate::apis::producers::{new_producer, send};
 use crate::apis::released::first_release;
@@ -353,46 +353,11 @@ fn the_broker_config_can_pin_the_advertised_transaction_version_to_1() {
     assert_eq!(transaction_version(client), Some(1));
 }
 
-fn assert_no_transactions(server: &Server) {
-    let client = &mut server.connect();
-    assert_eq!((level(client), transaction_version(client)), (1, None));
-    let new = Identity::new("p");
-    let found = client.ask(&new.find_coordinator()).coordinators.remove(0);
-    assert_eq!(found.error_code, ErrorCode::INVALID_REQUEST);
-    assert!(
-        found
-            .error_message
-            .unwrap()
-            .contains("ottla cluster upgrade")
-    );
-    assert_eq!(
-        client.ask(&new.init()).error_code,
-        ErrorCode::INVALID_REQUEST
-    );
-    for protocol in [V1, V2] {
-        let mut producer = Producer::claiming(
-            server,
-            Identity {
-                id: 7000,
-                epoch: 0,
-                ..new.clone()
-            },
-            protocol,
-        );
-        assert_eq!(
-            producer.produce("codecs", "early"),
-            Err(ErrorCode::INVALID_TXN_STATE)
-        );
-    }
-}
-
 #[test]
-fn a_first_release_cluster_supports_transactions_only_after_its_upgrade() {
+fn a_migrated_cluster_supports_transactions() {
     let server = first_release();
     let client = &mut server.connect();
     let mut wanted = read(client, "codecs", 0);
-    assert_no_transactions(&server);
-    assert_eq!(update(client, LEVEL, 2, false), ErrorCode::NONE);
     assert_eq!(transaction_version(client), Some(2));
     for protocol in [V1, V2] {
         let mut producer = Producer::start(&server, "p", protocol);
@@ -405,30 +370,4 @@ fn a_first_release_cluster_supports_transactions_only_after_its_upgrade() {
         assert_eq!(read(client, "codecs", 0), wanted);
         assert_eq!(committed(client, "codecs", true), Ok(offset));
     }
-}
-
-#[test]
-fn a_user_topic_named_transaction_state_blocks_the_upgrade_until_it_is_deleted() {
-    let server = first_release();
-    let client = &mut server.connect();
-    client.create_topic("__transaction_state", 1);
-    let refused = crate::support::cli::ottla(server.address(), &["cluster", "upgrade"], b"");
-    assert!(
-        !refused.status.success()
-            && String::from_utf8_lossy(&refused.stderr).contains("__transaction_state"),
-        "{refused:?}"
-    );
-    for validate_only in [true, false] {
-        assert_eq!(
-            update(client, LEVEL, 2, validate_only),
-            ErrorCode::FEATURE_UPDATE_FAILED
-        );
-    }
-    assert_no_transactions(&server);
-    delete_topic(client, "__transaction_state");
-    assert_eq!(update(client, LEVEL, 2, false), ErrorCode::NONE);
-    let mut producer = Producer::start(&server, "p", V2);
-    let offset = producer.send("codecs", "kept").unwrap();
-    producer.complete(COMMIT);
-    assert_eq!(read(client, "codecs", offset), ["kept"]);
 }

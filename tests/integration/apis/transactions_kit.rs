@@ -11,8 +11,9 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::*;
 use ottla_protocol::record::read_records;
 
-use crate::apis::consumer_groups::{GROUP, find_coordinator};
+use crate::apis::consumer_groups::GROUP;
 use crate::apis::kit::{Client, Server};
+use crate::support::coordinator::await_group;
 pub use crate::support::transactional::{
     ABORT, ADD, COMMIT, Identity, Protocol, V1, V2, describe_producers,
 };
@@ -175,7 +176,7 @@ impl Producer {
 
     /// Sends the group's offset without AddOffsetsToTxn.
     pub fn commit_offset(&mut self, topic: &str, offset: i64) -> Result<(), ErrorCode> {
-        find_coordinator(&mut self.client);
+        await_group(&mut self.client, GROUP);
         let request = self.identity.commit_offset(GROUP, topic, offset);
         retried(|| {
             (

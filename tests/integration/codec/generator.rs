@@ -1,5 +1,5 @@
 //! Generates valid messages of every type from a seed. The [`Source`] produces the values that a
-//! [`Reader`](ottla::protocol::primitive::Reader) would decode from a frame, so it follows the
+//! [`Reader`](ottla_protocol::primitive::Reader) would decode from a frame, so it follows the
 //! message declarations automatically.
 
 use bytes::Bytes;

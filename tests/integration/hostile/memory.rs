@@ -18,6 +18,7 @@ use ottla_protocol::wire::Request;
 
 use crate::hostile::kit::{Broker, HonestClient, PATIENCE, frame, frame_start};
 use crate::support::connection::{Connection, Reply};
+use crate::support::coordinator::await_group;
 
 const MIB: usize = 1 << 20;
 /// The allowance for memory that the allocator retains beyond what is in use.
@@ -249,10 +250,7 @@ fn requests_that_expand_when_processed_use_bounded_memory() {
     let mut client = broker.connect();
     client.create_topic("t", 1);
     let long = client.create_topic(&"l".repeat(249), 1);
-    client.ask(&FindCoordinatorRequest {
-        coordinator_keys: vec!["g".into()],
-        ..Default::default()
-    });
+    await_group(&mut client, "g");
     let fetched = |partition| fetch::FetchPartition {
         partition,
         ..Default::default()

@@ -1,21 +1,16 @@
-//! When the two ports open, and the cluster version that the registry needs.
+//! When the two ports open, and that a migrated cluster has a registry.
 
 use std::net::TcpListener;
 
 use ottla_config::{Config, HttpListen};
 use ottla_http_server::port::{OpenPort, PortSettings};
 use ottla_metrics::PortMetrics;
-use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::CreateTopicsRequest;
-use ottla_protocol::messages::create_topics::CreatableTopicConfig;
 use tokio::runtime::Handle;
 
 use super::kit::{Broker, PORTS};
-use crate::apis::levels::{LEVEL, update};
 use crate::security::requests::{OK, TOPIC, set_config};
 use crate::security::site::first_release;
 use crate::support::cli;
-use crate::support::client::topic;
 use crate::support::process::Process;
 use crate::support::server::Server;
 
@@ -35,12 +30,11 @@ fn the_ports_open_by_default_only_in_a_new_cluster() {
         [Some(true), None]
     );
 
-    let mut upgraded = Process::start_on_copy(&first_release(), &AUTO);
-    assert_eq!(ports(&upgraded), [None; 2]);
-    assert_eq!(update(&mut upgraded.connect(), LEVEL, 8, false), OK);
-    upgraded.kill();
+    let mut migrated = Process::start_on_copy(&first_release(), &AUTO);
+    assert_eq!(ports(&migrated), [None; 2]);
+    migrated.kill();
     assert_eq!(
-        ports(&Process::start_on_copy(&upgraded.data_dir(), &AUTO)),
+        ports(&Process::start_on_copy(&migrated.data_dir(), &AUTO)),
         [None; 2]
     );
 }
@@ -119,48 +113,20 @@ fn a_configured_port_that_is_taken_fails_the_start() {
 }
 
 #[test]
-fn the_registry_and_schema_validation_need_cluster_version_8() {
+fn a_migrated_cluster_has_a_registry_and_schema_validation() {
     let broker = Broker::of(Process::start_on_copy(&first_release(), &PORTS));
-    let mut client = broker.process.connect();
-    assert_eq!(update(&mut client, LEVEL, 7, false), OK);
-    broker.registry.run(r#"
-        POST /subjects/s/versions {"schema": $V1} -> error 42205 {"message": "~ottla cluster upgrade"}
-        GET /schemas/ids/1 -> error 42205 {"message": "~ottla cluster upgrade"}
-    "#);
     broker
         .gateway
         .run(r#"POST /v1/topics/codecs/records 1 -> {"count": 1}"#);
-    let names = [
-        "confluent.value.schema.validation",
-        "redpanda.key.schema.id.validation",
-        "ottla.value.schema.payload.validation",
-    ];
-    for name in names {
-        let mut checked = topic("checked", 1);
-        checked.configs = vec![CreatableTopicConfig {
-            name: name.into(),
-            value: Some("true".into()),
-        }];
-        let response = client.ask(&CreateTopicsRequest {
-            topics: vec![checked],
-            ..Default::default()
-        });
-        let message = response.topics[0]
-            .error_message
-            .as_deref()
-            .unwrap_or_default();
-        assert!(message.contains("ottla cluster upgrade"), "{response:?}");
-        assert_eq!(
-            set_config(&mut client, TOPIC, "codecs", name, "true"),
-            ErrorCode::INVALID_CONFIG
-        );
-    }
-
-    assert_eq!(update(&mut client, LEVEL, 8, false), OK);
     broker
         .registry
         .run(r#"POST /subjects/s/versions {"schema": $V1} -> {"id": 1}"#);
-    for name in names {
+    let mut client = broker.process.connect();
+    for name in [
+        "confluent.value.schema.validation",
+        "redpanda.key.schema.id.validation",
+        "ottla.value.schema.payload.validation",
+    ] {
         assert_eq!(set_config(&mut client, TOPIC, "codecs", name, "true"), OK);
     }
 }

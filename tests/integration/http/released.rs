@@ -3,9 +3,7 @@
 use super::client::Http;
 use super::kit::{Broker, PORTS};
 use super::ports::AUTO;
-use crate::apis::levels::{LEVEL, update};
 use crate::apis::released::golden;
-use crate::security::requests::OK;
 use crate::support::process::Process;
 
 #[test]
@@ -89,22 +87,16 @@ fn with_extensions(broker: &Broker) -> Http {
 }
 
 #[test]
-fn what_older_brokers_cannot_parse_needs_cluster_version_14() {
+fn a_registry_of_cluster_version_13_takes_newer_schemas_after_its_migration() {
     let broker = Broker::of(Process::start_on_copy(&golden("data-level-13"), &PORTS));
     let script = r#"
         PUT /config/a {"validateNewSchemas": true} -> "*"
-        PUT /config/a {"validateNewSchemas": false} -> RESULT
-        POST /subjects/b/versions {"schema": $LOCALIZED, "schemaType": "PROTOBUF"} -> RESULT
-        POST /subjects/c/versions {"schema": $META, "schemaType": "JSON"} -> RESULT
-        POST /subjects/log-imported/versions {"schema": $LOCALIZED, "schemaType": "PROTOBUF", "id": 900} -> RESULT
+        PUT /config/a {"validateNewSchemas": false} -> "*"
+        POST /subjects/b/versions {"schema": $LOCALIZED, "schemaType": "PROTOBUF"} -> "*"
+        POST /subjects/c/versions {"schema": $META, "schemaType": "JSON"} -> "*"
+        POST /subjects/log-imported/versions {"schema": $LOCALIZED, "schemaType": "PROTOBUF", "id": 900} -> "*"
     "#;
-    let registry = with_extensions(&broker);
-    registry.run(&script.replace(
-        "RESULT",
-        r#"error 42205 {"message": "~ottla cluster upgrade"}"#,
-    ));
-    assert_eq!(update(&mut broker.process.connect(), LEVEL, 14, false), OK);
-    registry.run(&script.replace("RESULT", r#""*""#));
+    with_extensions(&broker).run(script);
 }
 
 #[test]

@@ -229,7 +229,12 @@ fn errors_and_warnings_name_the_line_the_field_and_the_option() {
             true,
             &["key", "12E3"],
         ),
-        ("", b"2;M\xfcller;1;", false, &["0xFC", "windows-1252"]),
+        (
+            "",
+            b"2;M\xfcller;1;",
+            false,
+            &["not valid UTF-8", "windows-1252"],
+        ),
         ("", b"2;b;1;;x", false, &["5 cells", "--skip-lines"]),
         ("schema=avro", b"2;b;N/A;", false, &["field price", "N/A"]),
         (
@@ -336,8 +341,8 @@ fn doubtful_or_malformed_json_lines_are_explained() {
         (&br#"{"id":"12.000"}"#[..], "read as a JSON number"),
         (b"[\n{}\n]", "one whole value on each line"),
         (b"{}\r{}", "LF or CR LF"),
-        (b"{\0}\0", "not UTF-8"),
-        (b"\"M\xfcller\"", "not UTF-8"),
+        (b"{\0}\0", "NUL byte"),
+        (b"\"M\xfcller\"", "not valid UTF-8"),
         (b"```json\n{}", "code fence"),
     ] {
         let response = loader.broker.gateway.send(line, body);

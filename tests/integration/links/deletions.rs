@@ -4,6 +4,7 @@ use ottla_protocol::messages::InitProducerIdResponse;
 
 use super::failover::await_empty;
 use super::*;
+use crate::support::coordinator::await_coordinators;
 use crate::support::transactional::{Identity, V2};
 
 #[test]
@@ -78,7 +79,7 @@ fn a_held_record_of_an_unfinished_transaction_is_not_read_as_committed() {
     let pair = Pair::start();
     let Pair { source, target, .. } = &pair;
     let (mut client, mut producer) = (source.connect(), Identity::new("unfinished"));
-    client.ask(&producer.find_coordinator());
+    await_coordinators(&mut client, &producer.find_coordinator());
     let has_id = |it: &InitProducerIdResponse| it.error_code == ErrorCode::NONE;
     let given = eventually("a producer id", || client.ask(&producer.init()), has_id);
     (producer.id, producer.epoch) = (given.producer_id, given.producer_epoch);

@@ -1,6 +1,7 @@
 //! Failing over, and the ways back.
 
 use super::*;
+use crate::support::coordinator::await_coordinators;
 use crate::support::transactional::{Identity, V2};
 
 const GAP: i64 = 1 << 30;
@@ -323,7 +324,7 @@ fn a_topic_that_is_still_demoting_does_not_delay_the_failover_of_others() {
     run(source, "topic trim orders --before 1");
 
     let (mut client, mut producer) = (source.connect(), Identity::new("forgotten"));
-    client.ask(&producer.find_coordinator());
+    await_coordinators(&mut client, &producer.find_coordinator());
     let given = eventually(
         "a producer id",
         || client.ask(&producer.init()),

@@ -1,10 +1,8 @@
-//! Ottla's admin API: who sees it, who may call it, and the pseudo-configs that it replaces.
+//! Ottla's admin API: who sees it, and who may call it.
 
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::create_topics::CreatableTopicConfig;
-use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
-use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::*;
 use ottla_state::access::{Operation, ResourceType};
 
@@ -136,63 +134,6 @@ fn describing_links_needs_a_permission_and_changing_them_needs_a_super_user() {
         );
         assert_eq!(denials(&mut ann), [false, true]);
     }
-}
-
-#[test]
-fn the_legacy_pseudo_configs_still_work() {
-    let server = Server::start();
-    let mut client = server.connect();
-    create_compacted_topic(&mut client);
-    until("the partition reports its status", || {
-        client
-            .ask(&OttlaDescribeCompactionRequest {
-                topic: "table".into(),
-            })
-            .partitions
-            .pop()
-    });
-
-    let keys = [
-        (4, "1", "ottla.report", "started_ms"),
-        (4, "1", "ottla.lag.g", "[]"),
-        (2, "table", "ottla.compaction", "dirty_bytes"),
-    ];
-    for (resource_type, name, key, expected) in keys {
-        let configuration_keys = Some(vec![key.into()]);
-        let resources = vec![DescribeConfigsResource {
-            resource_type,
-            resource_name: name.into(),
-            configuration_keys,
-        }];
-        let response = client.ask(&DescribeConfigsRequest {
-            resources,
-            ..Default::default()
-        });
-        assert!(
-            response.results[0].configs[0]
-                .value
-                .as_deref()
-                .unwrap()
-                .contains(expected),
-            "{key}: {response:?}"
-        );
-    }
-
-    let configs = vec![AlterableConfig {
-        name: "ottla.compact".into(),
-        value: Some("now".into()),
-        ..Default::default()
-    }];
-    let resources = vec![AlterConfigsResource {
-        resource_type: 2,
-        resource_name: "table".into(),
-        configs,
-    }];
-    let response = client.ask(&IncrementalAlterConfigsRequest {
-        resources,
-        validate_only: false,
-    });
-    assert_eq!(response.responses[0].error_code, ErrorCode::NONE);
 }
 
 #[test]

@@ -6,21 +6,18 @@ use std::net::SocketAddr;
 
 use ottla_base::ids::TopicId;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::extension::LEVEL_FEATURE;
 use ottla_protocol::messages::create_acls::AclCreation;
 use ottla_protocol::messages::delete_acls::DeleteAclsFilter;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
-use ottla_protocol::messages::update_features::FeatureUpdateKey;
 use ottla_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DeleteAclsRequest,
     DescribeClientQuotasRequest, DescribeConfigsRequest, FetchRequest, FindCoordinatorRequest,
-    UpdateFeaturesRequest,
+    OttlaDeclareBrokerLostRequest,
 };
 use ottla_state::access::Operation::{Alter, AlterConfigs, DescribeConfigs, Read, Write};
 use ottla_state::access::ResourceType::{Cluster, Group, Topic};
 use ottla_state::access::{CLUSTER_NAME, Pattern, Permission, Quota, ScramHash};
-use ottla_state::metadata::ClusterVersion;
-use ottla_state::metadata::configs::{DECLARE_LOST, DRAIN};
+use ottla_state::metadata::configs::DRAIN;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::security::kit::{admin, password, plain, until, user};
@@ -352,12 +349,15 @@ fn alter_configs_permission_does_not_allow_draining_a_broker_or_declaring_it_los
         set_broker_config(&mut ann, "", "log.retention.ms", "86400000"),
         OK
     );
-    for config in [DRAIN, DECLARE_LOST] {
-        assert_eq!(
-            set_broker_config(&mut ann, "1", config, "true"),
-            ErrorCode::CLUSTER_AUTHORIZATION_FAILED
-        );
-    }
+    let declare_lost = OttlaDeclareBrokerLostRequest {
+        broker_id: 1,
+        ..Default::default()
+    };
+    let codes = [
+        set_broker_config(&mut ann, "1", DRAIN, "true"),
+        ann.ask(&declare_lost).error_code,
+    ];
+    assert_eq!(codes, [ErrorCode::CLUSTER_AUTHORIZATION_FAILED; 2]);
 }
 
 #[test]
@@ -421,36 +421,13 @@ fn overlong_names_from_an_unauthorized_client_get_error_codes_and_no_fetch_sessi
 }
 
 #[test]
-fn a_first_release_cluster_supports_users_only_after_an_upgrade_that_leaves_acls_off() {
+fn a_migrated_cluster_supports_users_and_leaves_acls_off() {
     let site = Site::new();
     let broker = site.builder(&[SASL]).copy_of(&first_release()).start();
     let mut admin = admin(broker.address());
-    let refusals = [
-        set_password(&mut admin, "ann", ScramHash::Sha256, "early"),
-        create_acls(&mut admin, vec![acl("ann", Read, Topic, "codecs")])[0],
-        set_quota(&mut admin, ("user", "ann"), Quota::FetchedBytes, Some(1.0)),
-        enforce(&mut admin, true),
-    ];
-    assert_eq!(refusals, [ErrorCode::UNSUPPORTED_VERSION; 4]);
-
-    let level = ClusterVersion::SECURITY.0.try_into().unwrap();
-    let feature_updates = vec![FeatureUpdateKey {
-        feature: LEVEL_FEATURE.into(),
-        max_version_level: level,
-        ..Default::default()
-    }];
-    assert_eq!(
-        admin
-            .ask(&UpdateFeaturesRequest {
-                feature_updates,
-                ..Default::default()
-            })
-            .error_code,
-        OK
-    );
     add_user(&mut admin, "ann");
     let mut ann = user(broker.address(), "ann");
-    assert!(is_unrestricted(&mut ann), "an upgrade locks no client out");
+    assert!(is_unrestricted(&mut ann), "a migration locks no client out");
     assert_eq!(enforce(&mut admin, true), OK);
     assert!(!is_unrestricted(&mut ann));
 }

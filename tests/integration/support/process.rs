@@ -34,29 +34,41 @@ impl Process {
     /// Starts a broker on a free port, without HTTP ports, and with these settings, like
     /// `LIMITS_CONNECTIONS`.
     pub fn start(settings: &[(&str, &str)]) -> Self {
-        Self::launch(None, None, variables(settings))
+        Self::launch(None, None, &[], variables(settings))
     }
 
     /// Starts a broker whose allocator returns freed pages at once, instead of within ten seconds.
     pub fn start_without_retained_memory(settings: &[(&str, &str)]) -> Self {
         let mut variables = variables(settings);
         variables.push(("_RJEM_MALLOC_CONF".into(), "dirty_decay_ms:0".into()));
-        Self::launch(None, None, variables)
+        Self::launch(None, None, &[], variables)
     }
 
     /// Starts a broker on a copy of a data directory.
     pub fn start_on_copy(data: &Path, settings: &[(&str, &str)]) -> Self {
-        Self::launch(None, Some(data), variables(settings))
+        Self::launch(None, Some(data), &[], variables(settings))
+    }
+
+    /// Starts a broker on a copy of a data directory whose migration may have these effects.
+    pub fn start_accepting(data: &Path, effects: &str, settings: &[(&str, &str)]) -> Self {
+        let flags = ["--migrate-accept", effects];
+        Self::launch(None, Some(data), &flags, variables(settings))
     }
 
     /// Starts a broker with a hard limit of `limit` open files.
     pub fn start_with_descriptors(limit: u32, settings: &[(&str, &str)]) -> Self {
-        Self::launch(Some(limit), None, variables(settings))
+        Self::launch(Some(limit), None, &[], variables(settings))
     }
 
-    fn launch(descriptors: Option<u32>, data: Option<&Path>, variables: Variables) -> Self {
+    fn launch(
+        descriptors: Option<u32>,
+        data: Option<&Path>,
+        flags: &[&str],
+        variables: Variables,
+    ) -> Self {
         let launch = Launch {
             descriptors,
+            flags: flags.iter().map(|it| (*it).to_owned()).collect(),
             variables,
             data: tempfile::tempdir().unwrap(),
         };
@@ -195,6 +207,7 @@ fn variables(settings: &[(&str, &str)]) -> Variables {
 /// The launch settings, reused on every restart.
 struct Launch {
     descriptors: Option<u32>,
+    flags: Vec<String>,
     variables: Variables,
     data: TempDir,
 }
@@ -221,7 +234,8 @@ impl Launch {
             .arg("serve")
             .arg("--data-dir")
             .arg(self.data_dir())
-            .args(["--listen", listen]);
+            .args(["--listen", listen])
+            .args(&self.flags);
         command
             .env("OTTLA_ADMIN_LISTEN", "")
             .env("OTTLA_REGISTRY_LISTEN", "")

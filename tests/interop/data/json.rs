@@ -297,7 +297,7 @@ fn invalid_or_ambiguous_json_is_rejected_with_its_line_number() {
         (
             "--json-values",
             b"{}\n\"M\xfcller\"",
-            "line 2: byte 0xFC is not valid in UTF-8",
+            "line 2: the text is not valid UTF-8",
         ),
         (
             key,

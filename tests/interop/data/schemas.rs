@@ -320,7 +320,10 @@ fn every_mode_of_consume_decodes_and_json_output_stays_lossless() {
     broker.run("produce copy --json", printed.as_bytes());
     assert_eq!(broker.read("copy"), broker.read("t"));
 
-    broker.run("produce broken", b"\0\0\0\0\x01\x02\n\0\0\0\0\x01\x02\n");
+    broker.run(
+        "produce broken --raw",
+        b"\0\0\0\0\x01\x02\n\0\0\0\0\x01\x02\n",
+    );
     let output = broker.attempt("consume broken --exit-at-end", b"");
     assert_told(
         &output,

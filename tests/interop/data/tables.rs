@@ -169,39 +169,25 @@ fn output_of_the_csv_crate_is_parsed_correctly() {
 
 #[test]
 fn invalid_or_ambiguous_csv_is_rejected_with_its_line_number() {
-    let cases: [(&str, &[u8], &str); 24] = [
+    let cases: [(&str, &[u8], &str); 22] = [
         (
             "",
             EXCEL_GERMAN,
-            "line 2: byte 0xFC is not valid in UTF-8: specify the input's encoding",
-        ),
-        ("", b"a,b\r1,2\r\xfc,3", "line 3: byte 0xFC"),
-        (
-            "",
-            b"a,b\n1,\xc3",
-            "line 2: a character is not valid in UTF-8",
-        ),
-        (
-            "--encoding windows-1252",
-            b"a,b\n1,M\x81ller\n",
-            "line 2: byte 0x81 is not valid in windows-1252",
-        ),
-        (
-            "--encoding windows-1252",
-            TABLE.as_bytes(),
-            "the text is UTF-8, not windows-1252",
+            "line 2: the text is not valid UTF-8: specify the input's encoding",
         ),
         (
             "",
-            b"a\0,\0b\0\n\0",
-            "line 1: found a zero byte, as in UTF-16",
+            b"a,b\r1,2\r\xfc,3",
+            "line 3: the text is not valid UTF-8",
         ),
+        ("", b"a,b\n1,\xc3", "line 2: the text is not valid UTF-8"),
+        ("", b"a\0,\0b\0\n\0", "line 1: the text has a NUL byte"),
         (
             "",
             b"\xff\xfea\0\n\0\x00\xd8a\0",
-            "line 2: byte 0x00 is not valid in UTF-16LE",
+            "line 2: the text is not valid UTF-16LE",
         ),
-        ("", b"PK\x03\x04\x14\0", "workbook"),
+        ("", b"PK\x03\x04\x14\0", "line 1: the text has a NUL byte"),
         (
             "",
             b"name;price, net\nx;1,5\n",

@@ -1,5 +1,5 @@
 //! Scenarios that require progress during a fault: hung disks, bad links and the loss of a rack.
-//! Every seed uses production tuning and the newest cluster version.
+//! Every seed uses production tuning.
 
 pub mod faults;
 mod leaders;

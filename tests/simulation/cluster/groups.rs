@@ -87,7 +87,7 @@ fn play(seed: u64, cast: GroupSet) -> Outcome {
     crate::panics::watch();
     let front = Arc::new(CoordinatorProxy::new(None));
     let room = SimCluster::new(seed, short_sessions, Some(Arc::clone(&front) as _));
-    room.tune(cast.tuning(seed));
+    room.tune(crate::tuning::drawn(seed));
     let (wire, log) = (Shared::default(), Log::default());
     let groups = GroupStage {
         wire: wire.clone(),

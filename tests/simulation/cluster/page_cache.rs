@@ -11,7 +11,6 @@ use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, 
 use ottla_protocol::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs,
 };
-use ottla_state::metadata::ClusterVersion;
 use tokio::time::sleep;
 
 use super::clients::{ClientContext, pause};
@@ -322,27 +321,6 @@ fn an_fsync_replica_keeps_committed_records_that_the_majority_lost() {
             sleep(Duration::from_secs(20)).await;
             let is_out = stage.cluster.brokers[third].running().is_none();
             assert!(is_out, "the broker has joined a forked history");
-            assert_eq!(records_set_aside(&stage, third), 0);
-        });
-
-        // Without evidence of the fork, the broker starts and only the replica stays offline.
-        let mut tuning = Tuning::default();
-        tuning.bootstrap_version = ClusterVersion::LINKS;
-        play(1, tuning, &steps, async move |stage, _| {
-            let (third, old) = diverge(&stage, more).await;
-            stage.cluster.open_gate();
-            sleep(Duration::from_secs(20)).await;
-
-            let running = stage.cluster.brokers[third].running().expect("it runs");
-            until("the replica is offline", || {
-                running.replicas.counts().1 == 1
-            })
-            .await;
-            let id = running.controller.partition(stage.topic, 0);
-            let replicas = running
-                .controller
-                .read(|it| it.group_replicas(id.expect("it exists")));
-            assert!(replicas.contains(&old), "{replicas:?}");
             assert_eq!(records_set_aside(&stage, third), 0);
         });
     }

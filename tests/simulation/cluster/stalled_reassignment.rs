@@ -73,7 +73,7 @@ async fn kill(stage: &ClientContext, broker: usize) {
     until("the broker is down", || broker.running().is_none()).await;
 }
 
-/// From cluster version 17, a partition waits for a directory that may have had its only voter.
+/// A partition waits for a directory that may have had its only voter.
 async fn give_up_directory(stage: &ClientContext, broker: usize, turn: &mut u64) {
     let broker = &stage.cluster.brokers[broker];
     until("the broker is back", || broker.running().is_some()).await;

@@ -2,8 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use ottla_state::metadata::ClusterVersion;
-
 use super::schedule::{BROKERS, Fault, FaultKind, LinkFault, Step, fault_schedule};
 use super::{Outcome, Plan, run};
 
@@ -306,28 +304,6 @@ fn acknowledged_writes_survive_faults_during_reassignments() {
 fn acknowledged_writes_survive_a_random_mix_of_faults() {
     own_process!(seeded);
     stories(FaultKind::Any, 1, 3, |plan| plan.trims = plan.seed % 2 == 0);
-}
-
-#[test]
-fn acknowledged_writes_survive_faults_with_appends_over_grpc() {
-    own_process!(seeded);
-    stories(FaultKind::All, 1, 3, |plan| {
-        plan.bootstrap_version = Some(ClusterVersion::SECURITY);
-    });
-}
-
-#[test]
-fn the_switch_to_framed_appends_fails_no_write() {
-    own_process!();
-    let mut plan = calm(1);
-    plan.add_upgrade();
-    assert_eq!(check(&plan).resent, 0);
-}
-
-#[test]
-fn acknowledged_writes_survive_faults_during_the_switch_to_framed_appends() {
-    own_process!(seeded);
-    stories(FaultKind::All, 1, 3, Plan::add_upgrade);
 }
 
 const PAGE_CACHE: &[(&str, &str)] = &[("ottla.durability", "page-cache")];

@@ -1,8 +1,5 @@
 //! The groups of a run, and which protocols their members speak.
 
-use ottla_broker::Tuning;
-use ottla_state::metadata::ClusterVersion;
-
 use super::member::Kind;
 
 /// Which protocols the members of a group speak.
@@ -74,15 +71,6 @@ const STREAMS: [Group; 1] = [Group {
 }];
 
 impl GroupSet {
-    /// Returns the seed's tuning, with a cluster version that supports the groups.
-    pub fn tuning(self, seed: u64) -> Tuning {
-        let mut tuning = crate::tuning::drawn(seed);
-        if self == Self::Streams {
-            tuning.bootstrap_version = ClusterVersion::NEWEST;
-        }
-        tuning
-    }
-
     /// Returns the size of each group at the beginning of a run and of each phase.
     pub const fn members(self) -> usize {
         match self {

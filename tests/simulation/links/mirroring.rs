@@ -67,7 +67,7 @@ pub async fn with_faults(world: &World) {
 }
 
 /// If a trim has passed a mirror's last batch while it was disconnected, the mirror holds its
-/// records. Below cluster version 17, it stops.
+/// records.
 async fn confirm_trims(world: &World) {
     let (mut source, mut target) = (Client::new(&world.source), Client::new(&world.target));
     for partition in world.partitions() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_base::flaws::Flaw;
 use ottla_bucket::memory::Faults;
 
-use super::world::{BEFORE_LEDGERS, Outcome, Plan, Script, ms};
+use super::world::{Outcome, Plan, Script, ms};
 use super::{damage, directed, forks, random, restore};
 use crate::cluster::schedule::{Fault, FaultKind, Step, fault_schedule};
 
@@ -45,9 +45,6 @@ fn in_script(bug: Bug, script: Script) {
     catch(bug, &|seed| {
         let mut plan = Plan::new(seed, Vec::new());
         plan.flaw = Some(bug);
-        if bug.0 == Flaw::CleanupOfAllTerms {
-            plan.version = BEFORE_LEDGERS;
-        }
         plan.run(script)
     });
 }
@@ -72,25 +69,11 @@ planted! {
         in_workload((Flaw::UploadCommittedEarly, "archive-hole"), |_, it| it.error = 0.2);
     a_local_start_past_the_archive_is_caught:
         in_workload((Flaw::LocalStartPastArchive, "archive-hole"), |_, _| {});
-    uploading_uncommitted_entries_is_caught:
-        in_workload((Flaw::UploadUncommitted, "upload-uncommitted"), |plan, _| {
-            // With a ledger, committing the name of an object commits its entries too.
-            plan.version = BEFORE_LEDGERS;
-            plan.steps = lasting(vec![(Duration::ZERO, Fault::SetLatency(25))]);
-        });
     reusing_an_object_name_is_caught:
         in_workload((Flaw::ObjectNameReused, "object-changed"), |_, it| it.lost_response = 0.3);
     an_upload_that_does_not_continue_the_archive_is_caught:
         in_workload((Flaw::UploadUnchecked, "manifest-broken"), |plan, _| {
             plan.steps = fault_schedule(plan.seed, FaultKind::Kills, 4);
-        });
-    a_cleanup_of_later_terms_is_caught:
-        in_script((Flaw::CleanupOfAllTerms, "head-dangles"), |it| {
-            Box::pin(directed::depose_during_search(it))
-        });
-    deleting_what_the_head_lists_is_caught:
-        in_workload((Flaw::DeleteBeforeHead, "head-dangles"), |plan, it| {
-            (plan.trim_ms, plan.version, it.delay) = (Some(100), BEFORE_LEDGERS, ms(400));
         });
     uploading_an_open_transaction_is_caught:
         in_workload((Flaw::UploadUnstable, "upload-unstable"), |_, _| {});

@@ -13,7 +13,6 @@ use ottla_protocol::messages::share_fetch::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::{
     IncrementalAlterConfigsRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
 };
-use ottla_state::metadata::ClusterVersion;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -21,7 +20,7 @@ use super::clients::{ARCHIVED, Client, Configs, EARLIEST_LOCAL, EVICTED, READ_UN
 use super::model::TIERED;
 use super::monitor;
 use super::random::check_uploads;
-use super::world::{BEFORE_LEDGERS, Plan, Script, World, broker_id, ms};
+use super::world::{Plan, Script, World, broker_id, ms};
 use crate::cluster::clients::pause;
 use crate::cluster::replicas;
 use crate::cluster::schedule::{BROKERS, Fault, Step};
@@ -418,7 +417,7 @@ fn retention_by_size_counts_each_byte_once() {
     check(None, |it| Box::pin(retain_bytes(it)));
 }
 
-pub async fn depose_during_search(world: World) {
+async fn depose_during_search(world: World) {
     let (mut client, _monitor) = fill(&world, 3, EVICTED).await;
     // Otherwise the held listing would usually be that of an eviction.
     alter(
@@ -444,14 +443,5 @@ pub async fn depose_during_search(world: World) {
 #[test]
 fn a_deposed_leader_deletes_no_object_of_its_successor() {
     own_process!(seeded);
-    for (seed, version) in
-        crate::seeds(1).flat_map(|it| [(it, BEFORE_LEDGERS), (it, ClusterVersion::NEWEST)])
-    {
-        let plan = Plan {
-            version,
-            ..Plan::new(seed, Vec::new())
-        };
-        plan.run(|it| Box::pin(depose_during_search(it)))
-            .assert_clean(seed);
-    }
+    check(None, |it| Box::pin(depose_during_search(it)));
 }

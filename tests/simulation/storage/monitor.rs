@@ -6,13 +6,13 @@ use bytes::Bytes;
 use ottla_base::ids::{PartitionId, Term};
 use ottla_bucket::envelope;
 use ottla_bucket::memory::Change;
-use ottla_bucket::names::{HEAD, ObjectName, owner_name, page_copy, partition_directory, row_path};
+use ottla_bucket::names::{HEAD, ObjectName, page_copy, partition_directory, row_path};
 use ottla_state::archive::{ArchiveState, Head, Page, Row};
 use prost::Message;
 use tokio::time::sleep;
 
 use super::model::{COMPACTED, TIERED};
-use super::world::{BEFORE_LEDGERS, Shared, World, broker_id, ms, now};
+use super::world::{Shared, World, broker_id, ms, now};
 use crate::cluster::schedule::BROKERS;
 
 pub type Objects = BTreeMap<String, Bytes>;
@@ -71,21 +71,17 @@ pub fn orphans(world: &Shared, topic: &str) -> Vec<String> {
             && !kept.contains(it.trim_end_matches(".copy"))
             && !late.contains(it.trim_end_matches(".copy"))
     });
-    // Another history could need an earlier leader's page, or without a ledger any of its objects.
+    // Another history could need an earlier leader's page.
     let term = world
         .leader(topic)
         .and_then(|it| it.1.term())
         .map(|it| it.0);
-    let is_upgraded = objects.contains_key(&owner_name(2));
     names.retain(|name| {
         let name = name.trim_end_matches(".copy");
         let Some(ObjectName::Row(by, _)) = name.rsplit('/').next().and_then(ObjectName::parse)
         else {
             return true;
         };
-        if world.plan.version == BEFORE_LEDGERS && by.generation == 1 {
-            return !is_upgraded && (topic != TIERED || Some(by.term) == term);
-        }
         Some(by.term) == term || !objects.contains_key(&page_copy(name))
     });
     names

@@ -8,7 +8,7 @@ use super::clients::{Client, EARLIEST_LOCAL, EVICTED};
 use super::model::{COMPACTED, TIERED};
 use super::monitor::{self, newest_head, orphans};
 use super::workload;
-use super::world::{BEFORE_LEDGERS, Plan, World, broker_id, ms};
+use super::world::{Plan, World, broker_id, ms};
 use crate::cluster::clients::ClientContext;
 use crate::cluster::replicas;
 use crate::cluster::schedule::{FaultKind, fault_schedule};
@@ -27,9 +27,6 @@ pub fn plan(seed: u64) -> Plan {
     plan.moves = kind == FaultKind::Moves;
     plan.trim_ms = (seed % 3 == 1).then_some(3_000);
     plan.model.retention_ms = (seed % 3 == 2).then_some(5_000);
-    if seed % 7 >= 4 {
-        plan.version = BEFORE_LEDGERS;
-    }
     plan
 }
 
@@ -123,9 +120,6 @@ pub async fn scenario(world: World) {
             ..world.context.clients.clone()
         };
         writers.spawn_local(mover.moves(0, world.plan.seed));
-    }
-    if world.plan.seed % 7 >= 5 {
-        writers.spawn_local(workload::upgrade(world.clone()));
     }
     let deleted = workload::create_and_delete(&world).await;
     writers.join_all().await;

@@ -12,7 +12,7 @@ use super::monitor::newest_head;
 use super::operator::{back_up, problems, take_over};
 use super::random::check_uploads;
 use super::workload::delete_records;
-use super::world::{BEFORE_LEDGERS, Plan, Script, World, ms};
+use super::world::{Plan, Script, World, ms};
 use crate::cluster::clients::pause;
 use crate::cluster::schedule::{BROKERS, Fault, Step};
 use crate::sim_broker::DiskCopy;
@@ -150,10 +150,7 @@ fn check(script: Script) {
         Step::new(faults.collect(), ms(500), ms(500)).waits()
     };
     for seed in crate::seeds(1) {
-        let mut plan = Plan::new(seed, vec![step(), step()]);
-        if seed % 4 == 1 {
-            plan.version = BEFORE_LEDGERS;
-        }
+        let plan = Plan::new(seed, vec![step(), step()]);
         plan.run(script).assert_clean(seed);
     }
 }

@@ -2,17 +2,12 @@
 
 use ottla_bucket::names::topic_directory;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::extension::LEVEL_FEATURE;
 use ottla_protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 use ottla_protocol::messages::delete_topics::DeleteTopicState;
 use ottla_protocol::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_protocol::messages::update_features::FeatureUpdateKey;
-use ottla_protocol::messages::{
-    DeleteRecordsRequest, DeleteTopicsRequest, OffsetCommitRequest, UpdateFeaturesRequest,
-};
-use ottla_state::metadata::ClusterVersion;
+use ottla_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest, OffsetCommitRequest};
 use tokio::time::sleep;
 
 use super::clients::{
@@ -83,27 +78,6 @@ pub async fn trim(world: World, pause_ms: u64) {
         let offset = client.look_up(TIERED, LATEST).await.0 / 2;
         delete_records(&mut client, offset).await;
         rest(&world, pause_ms).await;
-    }
-}
-
-/// Raises the cluster version at a random time.
-pub async fn upgrade(world: World) {
-    rest(&world, 12_000).await;
-    let request = UpdateFeaturesRequest {
-        feature_updates: vec![FeatureUpdateKey {
-            feature: LEVEL_FEATURE.into(),
-            max_version_level: i16::try_from(ClusterVersion::NEWEST.0).expect("small"),
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    let connections = Client::new(&world).connections;
-    while connections
-        .ask_any(2, &request)
-        .await
-        .is_none_or(|it| it.error_code.is_error())
-    {
-        pause().await;
     }
 }
 

@@ -14,7 +14,6 @@ use ottla_broker::Tuning;
 use ottla_bucket::memory::{Faults, MemoryStore};
 use ottla_config::Config;
 use ottla_replica::Replica;
-use ottla_state::metadata::ClusterVersion;
 use tokio::time::{Instant, sleep};
 
 use super::gate::{Gate, GatedStore};
@@ -30,9 +29,6 @@ use crate::transactions::context::Context;
 const RUN_TIME_MAX: Duration = Duration::from_secs(240);
 /// The timeout for each condition. It covers the brokers' backoff after store errors.
 const PATIENCE: Duration = Duration::from_secs(90);
-
-/// The last cluster version without leases and ledgers.
-pub const BEFORE_LEDGERS: ClusterVersion = ClusterVersion::DEFAULT_THROTTLE;
 
 pub type Script = fn(World) -> LocalBoxFuture<'static, ()>;
 
@@ -50,8 +46,6 @@ pub struct Plan {
     pub takes_over: bool,
     /// Whether each broker is a cluster of its own. Only the first starts with the store.
     pub is_standalone: bool,
-    /// The cluster version at the start.
-    pub version: ClusterVersion,
     pub keep_deleted: Duration,
     pub cleanup_seconds: u32,
     pub store: MemoryStore,
@@ -108,9 +102,8 @@ fn configure(config: &mut Config) {
     config.storage.backup_interval_seconds = 1;
 }
 
-fn tuning(seed: u64, version: ClusterVersion) -> Tuning {
+fn tuning(seed: u64) -> Tuning {
     let (mut tuning, mut state) = (crate::tuning::drawn(seed), seed ^ 0x570e);
-    tuning.bootstrap_version = version;
     tuning.rest_after = tuning.rest_after.min(ms(500));
     tuning.object_bytes = 2048 << draw(&mut state, 4);
     tuning.chunk_bytes = 512 << draw(&mut state, 3);
@@ -129,7 +122,6 @@ impl Plan {
             moves: false,
             takes_over: false,
             is_standalone: false,
-            version: ClusterVersion::NEWEST,
             keep_deleted: ms(seed / 2 % 2 * 3_000),
             cleanup_seconds: 2,
             store: MemoryStore::new(seed),
@@ -165,7 +157,7 @@ impl Plan {
             SimCluster::new(self.seed, configure, None),
             Arc::<Gate>::default(),
         );
-        cluster.tune(tuning(self.seed, self.version));
+        cluster.tune(tuning(self.seed));
         for (index, broker) in cluster.brokers.iter().enumerate() {
             let handle = self.store.handle(broker_id(index));
             let (is_standalone, keep, cleanup) =

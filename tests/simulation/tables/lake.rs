@@ -40,7 +40,7 @@ fn run_tables(context: &Arc<Context>) -> BoxFuture<'_, ()> {
     };
     Box::pin(async move {
         let _tables = Tables::start(context, settings).expect("the broker has a store");
-        report_feature(context, true).await;
+        report_feature(context).await;
         std::future::pending().await
     })
 }

@@ -9,12 +9,11 @@ use ottla_protocol::compression::Compression;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
-use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{
-    DeleteRecordsRequest, EndTxnRequest, FetchRequest, IncrementalAlterConfigsRequest,
-    InitProducerIdRequest, ListOffsetsRequest, ProduceRequest,
+    DeleteRecordsRequest, EndTxnRequest, FetchRequest, InitProducerIdRequest, ListOffsetsRequest,
+    OttlaCompactTopicRequest, ProduceRequest,
 };
 use ottla_protocol::record::{BatchBuilder, NewRecord, Producer, Record};
 use tokio::time::{Instant, sleep};
@@ -361,25 +360,14 @@ pub async fn read_last(run: &Run) {
 
 /// Requests compaction passes from the leader in an endless loop.
 pub async fn ask_for_cleanings(run: Run) {
-    let configs = vec![AlterableConfig {
-        name: "ottla.compact".into(),
-        config_operation: 0,
-        value: Some("now".into()),
-    }];
-    let resources = vec![AlterConfigsResource {
-        resource_type: 2,
-        resource_name: TOPIC.into(),
-        configs,
-    }];
-    let request = IncrementalAlterConfigsRequest {
-        resources,
-        validate_only: false,
+    let request = OttlaCompactTopicRequest {
+        topic: TOPIC.into(),
     };
     loop {
         sleep(ms(100 + run.context.draw(700))).await;
         // A former leader would not reject the request, so look up the leader each time.
         let reply = Connections::new(&run.context)
-            .call(&LEADER, 1, &request, |it| it.responses[0].error_code)
+            .call(&LEADER, 0, &request, |it| it.error_code)
             .await;
         reply.expect("a cleaning may be asked for");
     }

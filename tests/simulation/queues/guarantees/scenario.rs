@@ -10,7 +10,6 @@ use ottla_protocol::messages::AlterShareGroupOffsetsRequest;
 use ottla_protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
-use ottla_state::metadata::ClusterVersion;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -102,7 +101,6 @@ impl Setup {
     fn cluster(&self) -> SimCluster {
         let cluster = SimCluster::new(self.seed, configure_broker, None);
         let mut tuning = crate::tuning::drawn(self.seed);
-        tuning.bootstrap_version = ClusterVersion::NEWEST;
         tuning.rest_after += ms(400);
         tuning.compaction_round = ms(200);
         cluster.tune(tuning);
