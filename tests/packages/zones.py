@@ -69,7 +69,7 @@ UNSET = (
     "drainOnScaleDown=null,skipChecks=null,apply=null,networkPolicy=null,extraObjects=null",
     "security.passwordVersion=null,security.certificateVersion=null",
 )
-"""What `helm upgrade --reuse-values` leaves unset in a release of chart 0.2.0."""
+"""What a release can lack: `helm upgrade --reuse-values` never adds the values that its first chart did not have."""
 
 
 def stateful_set(manifests: list[Manifest]) -> Manifest:
@@ -192,7 +192,7 @@ def options_render_without_changing_immutable_fields(made: Made, home: Path, _af
     check_jobs(made, plain, full)
     check_network_policy(made, plain, full)
     maps = sorted(it["metadata"]["name"] for it in of_kind(full, "ConfigMap"))
-    expect("ConfigMaps with the extra objects", maps, ["from-ottla", "ottla", "ottla-definitions", "plain"])
+    expect("ConfigMaps with the extra objects", maps, ["from-ottla", "ottla-definitions", "plain"])
 
     pod, (account,) = pod_of(full), of_kind(full, "ServiceAccount")
     expect("the account", pod["serviceAccountName"], account["metadata"]["name"])

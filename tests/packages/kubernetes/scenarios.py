@@ -11,8 +11,7 @@ from made import Made, run
 
 from .node import HERE, Node
 
-RELEASE = "6928ea6"
-"""The commit of the 0.3.0 chart."""
+RELEASE = releases.COMMITS[-1]
 
 
 def start(made: Made, home: Path, after: ExitStack) -> Node:

@@ -1,4 +1,4 @@
-"""On the node: installs the 0.3.0 chart, which is the third argument, and operates the release under load."""
+"""On the node: installs the latest released chart, which is the third argument, and operates the release under load."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def drain_node() -> None:
 
 def main() -> None:
     timeline = Timeline(install_released_chart())
-    with timeline.step("Upgrade from 0.3.0"):
+    with timeline.step("Upgrade from the released chart"):
         change(3, "image.tag=")
     await_settled(ADMIN, 3)
     run(*in_pod("cluster", "upgrade"))

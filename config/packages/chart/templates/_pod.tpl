@@ -36,7 +36,7 @@ imagePullSecrets:
   value: $(POD_NAME).{{ include "ottla.domain" . }}:9092
 - name: OTTLA_CLUSTER_ADVERTISE
   value: $(POD_NAME).{{ include "ottla.domain" . }}:9192
-{{- /* The final dots skip the search domains. The headless Service also outlives a rollback to a chart without the other. */}}
+{{- /* The final dots skip the search domains. */}}
 - name: OTTLA_CLUSTER_DISCOVERY
   value: {{ include "ottla.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}.:9192,{{ include "ottla.domain" . }}.:9192
 {{- /* The last 30 seconds of the grace period are for the clean shutdown. */}}

@@ -85,6 +85,15 @@
 {{- range $volume := $pod.volumes }}{{ with .secret }}{{ $_ := set $mounted $volume.name .secretName }}{{ end }}{{ end -}}
 {{- $wanted := dict "tls" (include "ottla.tlsSecret" .) "password" (include "ottla.passwordSecret" .) -}}
 
+{{- /* Each pod, because a pod can be older than its StatefulSet's template. */ -}}
+{{- range $id := until (include "ottla.runningReplicas" . | int) -}}
+  {{- range lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name $id) | dig "spec" "volumes" list -}}
+    {{- if and (eq .name "config") .configMap -}}
+      {{- fail (printf "the pod %s-%d is from a chart before 0.4.0: first upgrade to the 0.4.0 chart, wait until every pod is replaced, and run `ottla cluster upgrade --apply` in a pod%s" $name $id $skip) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+
 {{- if $pod -}}
   {{- if and .Values.security.open $mounted.tls -}}
     {{- fail (printf "the running cluster is secured, and the chart cannot open it: remove security.open%s" $skip) -}}
@@ -110,12 +119,8 @@
   {{- end -}}
   {{- range $volume, $secret := $wanted -}}
     {{- $key := printf "%sSecret" $volume -}}
-    {{- if and $secret (ne $secret (get $mounted $volume)) -}}
-      {{- if not (get $.Values.security $key) -}}
-        {{- fail (printf "this would replace the running credentials with generated ones: set security.%s=%s again%s" $key (get $mounted $volume) $skip) -}}
-      {{- else if and (eq $volume "password") (first $pod.containers).lifecycle -}}
-        {{- fail (printf "the running pods stop unchecked while the passwords differ: upgrade the chart first, and change security.passwordSecret afterward%s" $skip) -}}
-      {{- end -}}
+    {{- if and $secret (ne $secret (get $mounted $volume)) (not (get $.Values.security $key)) -}}
+      {{- fail (printf "this would replace the running credentials with generated ones: set security.%s=%s again%s" $key (get $mounted $volume) $skip) -}}
     {{- end -}}
   {{- end -}}
 {{- else -}}
