@@ -5,7 +5,7 @@ use std::io::Write;
 use std::process::Output;
 use std::time::Duration;
 
-use ottla_cli_common::host::units::now_ms;
+use ottla_notation::units::now_ms;
 use ottla_state::access::{CLUSTER_NAME, Operation, ResourceType};
 
 use crate::security::kit::{admin, password};

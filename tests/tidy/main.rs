@@ -464,8 +464,7 @@ fn unguarded_output(source: &Source) -> Vec<String> {
             "stream::print_table",
         ]);
     }
-    let advice =
-        "use `notice!`, `print_text` or `print_product` of src/clients/cli-common/output.rs";
+    let advice = "use `notice!`, `print_text` or `print_product` of src/tools/cli-common/output.rs";
     let found = banned.iter().flat_map(|word| words(&source.shipped, word));
     found.map(|position| source.at(position, advice)).collect()
 }

@@ -1,7 +1,7 @@
 //! Describes what the backup holds: the covered topics, the restore points and the deleted topics.
 
-use ottla_cli_common::times::{format_span, format_time};
 use ottla_client::{Client, ClientError};
+use ottla_notation::times::{format_span, format_time};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::messages::admin::{BackupTopic, storage_action};
 use ottla_protocol::messages::{OttlaStorageRequest, OttlaStorageResponse};

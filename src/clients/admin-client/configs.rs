@@ -1,7 +1,7 @@
 //! Config names and values as people type them, and the operations that change them.
 
-pub use ottla_cli_common::config_value::{humanize, parse_value};
-use ottla_cli_common::suggest::closest;
+pub use ottla_notation::config_value::{humanize, parse_value};
+use ottla_notation::suggest::closest;
 use ottla_protocol::messages::incremental_alter_configs::AlterableConfig;
 use ottla_state::topic_config::Definition;
 use ottla_state::{group_config, topic_config};

@@ -3,9 +3,9 @@
 mod fetch;
 mod streams;
 
+use crate::AdminError;
 use bytes::Bytes;
 pub use fetch::describe_group;
-use ottla_cli_common::connect::Failure;
 use ottla_client::ClientError;
 use ottla_protocol::consumer_protocol;
 use ottla_protocol::consumer_protocol::CONSUMER;
@@ -201,8 +201,8 @@ impl Assignment {
     }
 }
 
-fn missing_from_response(name: &str) -> Failure {
-    Failure::Data {
+fn missing_from_response(name: &str) -> AdminError {
+    AdminError::Data {
         what: format!("group {name}"),
         problem: "missing from the coordinator's response".to_owned(),
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli_common::connect::Failure;
+use crate::AdminError;
 use ottla_client::{Client, ClientError, OffsetSpec};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
@@ -122,7 +122,7 @@ pub async fn fetch_progress(
     client: &mut Client,
     name: &str,
     group: &Group,
-) -> Result<BTreeMap<Partition, PartitionProgress>, Failure> {
+) -> Result<BTreeMap<Partition, PartitionProgress>, AdminError> {
     let mut offsets: BTreeMap<Partition, Option<i64>> = BTreeMap::new();
     for member in &group.members {
         let Assignment::Partitions(share) = &member.share else {
@@ -199,14 +199,17 @@ async fn bounds(
 
 /// Returns a phrase such as "its 3 members" for messages, or `None` if the group is empty. A
 /// group's offsets can be set only while it is empty.
-pub async fn active_members(client: &mut Client, group: &str) -> Result<Option<String>, Failure> {
+pub async fn active_members(
+    client: &mut Client,
+    group: &str,
+) -> Result<Option<String>, AdminError> {
     match describe_group(client, group).await {
         Ok(found) => Ok(match found.members.len() {
             0 => None,
             1 => Some("its member".to_owned()),
             more => Some(format!("its {more} members")),
         }),
-        Err(Failure::NoGroup(_)) => Ok(None),
+        Err(AdminError::NoGroup(_)) => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -216,7 +219,7 @@ pub async fn commit(
     client: &mut Client,
     group: &str,
     offsets: &BTreeMap<Partition, i64>,
-) -> Result<(), Failure> {
+) -> Result<(), AdminError> {
     let offsets = offsets
         .iter()
         .map(|(partition, offset)| (partition.clone(), (*offset, String::new())))
@@ -229,7 +232,7 @@ pub async fn commit_with_metadata(
     client: &mut Client,
     group: &str,
     offsets: &BTreeMap<Partition, (i64, String)>,
-) -> Result<(), Failure> {
+) -> Result<(), AdminError> {
     let mut coordinator = client.coordinator(group).await?;
     let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
     for ((topic, partition), (offset, metadata)) in offsets {

@@ -1,6 +1,5 @@
 //! Lists groups.
 
-use ottla_cli_common::notice;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::messages::ListGroupsRequest;
 use ottla_protocol::messages::list_groups::ListedGroup;
@@ -12,16 +11,8 @@ pub async fn all_groups(client: &mut Client) -> Result<Vec<ListedGroup>, ClientE
     check_coordinators(client).await.map(|()| groups)
 }
 
-/// Like [`all_groups`], but only warns of an offline coordinator.
-pub async fn groups_with_warning(client: &mut Client) -> Result<Vec<ListedGroup>, ClientError> {
-    let groups = available_groups(client).await?;
-    if let Err(why) = check_coordinators(client).await {
-        notice!("ottla: warning: groups may be missing from the list: {why}");
-    }
-    Ok(groups)
-}
-
-async fn check_coordinators(client: &mut Client) -> Result<(), ClientError> {
+/// Fails if a group coordinator is offline.
+pub async fn check_coordinators(client: &mut Client) -> Result<(), ClientError> {
     let topics = client.metadata(Some(&[OFFSETS_TOPIC]), false).await?.topics;
     let mut partitions = topics.iter().flat_map(|it| &it.partitions);
     match partitions.find(|it| !client.is_served(it)) {

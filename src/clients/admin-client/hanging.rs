@@ -7,8 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::output::print_table;
 use ottla_client::{Client, ClientError, group_by_leader};
 use ottla_protocol::messages::describe_producers::{ProducerState, TopicRequest};
 use ottla_protocol::messages::{DescribeProducersRequest, ListTransactionsRequest};
@@ -36,7 +34,8 @@ pub struct TransactionStart {
     pub topic: String,
     /// The partition index.
     pub partition: i32,
-    offset: i64,
+    /// The offset of the record.
+    pub offset: i64,
 }
 
 /// A transaction that is open in a partition and that no coordinator will complete.
@@ -63,36 +62,6 @@ impl HangingTransaction {
                "producer_id": producer.producer_id, "producer_epoch": producer.producer_epoch,
                "last_timestamp": producer.last_timestamp, "transactional_id": transactional_id, "reason": reason})
     }
-}
-
-/// Prints hanging transactions as a table.
-pub fn print(all: &[HangingTransaction]) -> Result<(), Failure> {
-    let row = |HangingTransaction {
-                   start,
-                   producer,
-                   reason,
-                   ..
-               }: &HangingTransaction| {
-        let (partition, offset) = (start.partition.to_string(), start.offset.to_string());
-        [
-            start.topic.clone(),
-            partition,
-            offset,
-            producer.producer_id.to_string(),
-            reason.clone(),
-        ]
-    };
-    let rows: Vec<_> = all.iter().map(row).collect();
-    print_table(
-        [
-            "TOPIC",
-            "PARTITION",
-            "FIRST-OFFSET",
-            "PRODUCER-ID",
-            "REASON",
-        ],
-        &rows,
-    )
 }
 
 /// Returns the hanging transactions, sorted by topic, partition and offset.

@@ -7,48 +7,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::login::RegistryProfile;
-use ottla_cli_common::value;
-use ottla_client::read_secret;
 use ottla_config::lenient;
 use ottla_net::{BoxFuture, tls_error};
 use ottla_security::tls::client_config;
+use reqwest::Method;
+pub use reqwest::Url;
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::redirect::Policy;
-use reqwest::{Method, Url};
 
 use crate::registry::{Registry, RegistryError};
-use crate::registry_command::Retrying;
 
-const HEADING: &str = "Another schema registry";
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 const TOO_LARGE: u32 = 413;
 const UNAVAILABLE: u32 = 503;
-
-/// The credentials for the registry that a command's `registry_url` argument names.
-#[derive(Clone, Debug, clap::Args)]
-pub struct RegistryLogin {
-    /// Authenticate to the registry as this user, or with this API key.
-    #[arg(long, value_name = "NAME", value_parser = value::name, requires = "registry_url", help_heading = HEADING)]
-    registry_user: Option<String>,
-    /// A file with that user's password, or the API secret.
-    #[arg(long, value_name = "FILE", requires = "registry_url", help_heading = HEADING)]
-    registry_password_file: Option<PathBuf>,
-    /// Authenticate to the registry with the bearer token in this file.
-    #[arg(long, value_name = "FILE", requires = "registry_url", conflicts_with = "registry_user", help_heading = HEADING)]
-    registry_token_file: Option<PathBuf>,
-    /// Trust the CAs in this PEM file instead of the system's CAs.
-    #[arg(long, value_name = "FILE", requires = "registry_url", help_heading = HEADING)]
-    registry_ca: Option<PathBuf>,
-    /// Present this client certificate (PEM) to the registry.
-    #[arg(long, value_name = "FILE", requires = "registry_url", help_heading = HEADING)]
-    registry_cert: Option<PathBuf>,
-    /// That certificate's private key (PEM).
-    #[arg(long, value_name = "FILE", requires = "registry_url", help_heading = HEADING)]
-    registry_key: Option<PathBuf>,
-}
 
 /// Parses the URL of a registry, which may have a path.
 pub fn url(text: &str) -> Result<Url, String> {
@@ -62,9 +34,28 @@ pub fn url(text: &str) -> Result<Url, String> {
     parsed.ok_or_else(|| "expected one URL, like http://registry:8081".to_owned())
 }
 
-enum Authorization {
+/// A schema registry, in the properties of Confluent's clients.
+#[derive(Clone)]
+pub struct RegistryProfile {
+    /// `schema.registry.url`.
+    pub url: String,
+    /// `basic.auth.user.info`, which is `USER:PASSWORD`.
+    pub user_info: Option<String>,
+    /// `bearer.auth.token`.
+    pub token: Option<String>,
+    /// `schema.registry.ssl.truststore.location`, a PEM file.
+    pub ca: Option<PathBuf>,
+    /// `schema.registry.ssl.keystore.location`, a PEM file with a certificate and its key.
+    pub keystore: Option<PathBuf>,
+}
+
+/// The credentials for a registry.
+pub enum Authorization {
+    /// No credentials.
     None,
+    /// A user and a password.
     Basic(String, String),
+    /// A bearer token.
     Bearer(String),
 }
 
@@ -76,51 +67,6 @@ pub struct HttpRegistry {
     is_from_profile: bool,
     /// The environment variable that selects a proxy for the URL's scheme.
     proxy_variable: Option<&'static str>,
-}
-
-impl RegistryLogin {
-    /// Reads the credentials, and returns a client for the registry at `url`.
-    pub fn open(&self, url: &Url, timeout: Duration) -> Result<Retrying<HttpRegistry>, Failure> {
-        let inner = self.registry(url, timeout).map_err(Failure::Usage)?;
-        Ok(Retrying { inner, timeout })
-    }
-
-    fn registry(&self, url: &Url, timeout: Duration) -> Result<HttpRegistry, String> {
-        let authorization = match (
-            &self.registry_user,
-            &self.registry_password_file,
-            &self.registry_token_file,
-        ) {
-            (Some(user), Some(file), _) => Authorization::Basic(user.clone(), read_secret(file)?),
-            (None, None, Some(file)) => Authorization::Bearer(read_secret(file)?),
-            (None, None, None) => Authorization::None,
-            _ => {
-                return Err(
-                    "--registry-user and --registry-password-file need each other".to_owned(),
-                );
-            }
-        };
-        if self.registry_cert.is_some() != self.registry_key.is_some() {
-            return Err("--registry-cert and --registry-key need each other".to_owned());
-        }
-        if url.scheme() != "https" && (self.registry_ca.is_some() || self.registry_cert.is_some()) {
-            return Err(
-                "--registry-ca and --registry-cert need a URL that starts with https://".to_owned(),
-            );
-        }
-
-        let own = self
-            .registry_cert
-            .as_deref()
-            .zip(self.registry_key.as_deref());
-        HttpRegistry::new(
-            url,
-            authorization,
-            self.registry_ca.as_deref(),
-            own,
-            timeout,
-        )
-    }
 }
 
 impl HttpRegistry {
@@ -147,7 +93,8 @@ impl HttpRegistry {
         })
     }
 
-    fn new(
+    /// Opens the registry at `url`. `own` is a client certificate and its key. Performs blocking I/O.
+    pub fn new(
         url: &Url,
         authorization: Authorization,
         ca: Option<&Path>,

@@ -1,4 +1,4 @@
-//! Administrative operations that the CLI and the console share. They use the Kafka protocol like
+//! Administrative operations that the CLI and the services share. They use the Kafka protocol like
 //! any other client.
 
 pub mod acls;
@@ -12,7 +12,7 @@ pub mod broker_probe;
 pub mod cluster_status;
 pub mod cluster_version;
 pub mod configs;
-pub mod consent;
+mod error;
 mod field_filter;
 pub mod group_configs;
 pub mod group_description;
@@ -27,7 +27,6 @@ mod leader_queries;
 pub mod links;
 pub mod offset_fetch;
 pub mod offset_reset;
-pub mod outcome;
 pub mod queues;
 pub mod quotas;
 pub mod rack_spread;
@@ -49,3 +48,5 @@ pub mod topic_backup;
 pub mod topics;
 pub mod transactions;
 pub mod users;
+
+pub use error::AdminError;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::position::Position;
+use crate::AdminError;
 use ottla_client::Client;
+use ottla_notation::position::Position;
 
 use crate::group_offsets::Partition;
 
@@ -24,7 +24,7 @@ pub async fn target_offsets(
     named: &[String],
     target: Target,
     before: &BTreeMap<Partition, i64>,
-) -> Result<BTreeMap<Partition, i64>, Failure> {
+) -> Result<BTreeMap<Partition, i64>, AdminError> {
     let mut topics: Vec<&str> = match named.is_empty() {
         true => before.keys().map(|(topic, _)| topic.as_str()).collect(),
         false => named.iter().map(String::as_str).collect(),

@@ -8,9 +8,9 @@ pub mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value::{shell_quote, shown};
+use crate::AdminError;
 use ottla_client::{Client, ClientError};
+use ottla_notation::value::{shell_quote, shown};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::admin::QueuePartition;
 use ottla_protocol::messages::alter_share_group_offsets::{
@@ -174,8 +174,8 @@ pub fn problem(partition: &QueuePartition) -> Option<String> {
 /// Fetches a share group's members and delivery state.
 ///
 /// # Errors
-/// Returns [`Failure::NoGroup`] if there is no such share group.
-pub async fn describe_queue(client: &mut Client, group: &str) -> Result<Queue, Failure> {
+/// Returns [`AdminError::NoGroup`] if there is no such share group.
+pub async fn describe_queue(client: &mut Client, group: &str) -> Result<Queue, AdminError> {
     let what = format!("describing share group {group}");
     let mut coordinator = client.coordinator(group).await?;
     let request = ShareGroupDescribeRequest {
@@ -187,7 +187,7 @@ pub async fn describe_queue(client: &mut Client, group: &str) -> Result<Queue, F
     });
     let described = call.await?.groups.into_iter().next();
     let described = described.filter(|it| it.error_code != ErrorCode::GROUP_ID_NOT_FOUND);
-    let described = described.ok_or_else(|| Failure::NoGroup(group.to_owned()))?;
+    let described = described.ok_or_else(|| AdminError::NoGroup(group.to_owned()))?;
     ClientError::check(
         &what,
         described.error_code,

@@ -1,8 +1,8 @@
 //! Parses, lists and alters client quotas.
 
-use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
 use ottla_config::lenient;
+use ottla_notation::value;
 use ottla_protocol::messages::alter_client_quotas::AlterClientQuotasEntry;
 use ottla_protocol::messages::describe_client_quotas::{EntityData, EntryData};
 use ottla_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};

@@ -1,6 +1,6 @@
 //! Selects records by key, by contained text and by JSON fields.
 
-use ottla_cli_common::connect::Failure;
+use crate::AdminError;
 use ottla_protocol::record::Record;
 use ottla_schema::Schema;
 use ottla_schema::filter::Data;
@@ -27,7 +27,7 @@ impl RecordFilter {
         key: Option<&str>,
         text: Option<&str>,
         fields: Option<&str>,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, AdminError> {
         let compile = |text| {
             RegexBuilder::new(&regex::escape(text))
                 .case_insensitive(true)
@@ -35,13 +35,13 @@ impl RecordFilter {
                 .build()
         };
         let text = text.map(compile).transpose();
-        let text = text.map_err(|_| Failure::Usage("the search text is too long".to_owned()))?;
+        let text = text.map_err(|_| AdminError::Usage("the search text is too long".to_owned()))?;
         let fields = fields.map(FieldFilter::parse).transpose();
         Ok(Self {
             key: key.map(Vec::from),
             text,
             searches_headers: false,
-            fields: fields.map_err(|why| Failure::Usage(format!("Invalid filter: {why}")))?,
+            fields: fields.map_err(|why| AdminError::Usage(format!("Invalid filter: {why}")))?,
         })
     }
 

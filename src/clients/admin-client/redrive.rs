@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use ottla_cli_common::connect::Failure;
+use crate::AdminError;
 use ottla_client::{Client, OffsetSpec};
 use ottla_protocol::record::Record;
 use tokio::time::{Instant, sleep_until};
@@ -60,7 +60,7 @@ impl Plan {
     ///
     /// # Errors
     /// Fails if a topic refuses a letter, if another redrive takes over, or if a request fails.
-    pub async fn run(self, client: &mut Client, limits: &Limits) -> Result<Redriven, Failure> {
+    pub async fn run(self, client: &mut Client, limits: &Limits) -> Result<Redriven, AdminError> {
         client.set_reads_committed(true);
         let lock = Lock::acquire(client, &self.group, &self.dead_letters.name).await?;
         let mut run = Run {
@@ -77,9 +77,9 @@ impl Plan {
         run.lock.release(run.client).await;
         match result {
             // The next run would not repeat the warnings.
-            Err(Failure::Rejected(why)) => {
+            Err(AdminError::Rejected(why)) => {
                 run.outcome.warnings.insert(0, why);
-                Err(Failure::Rejected(run.outcome.warnings.join(". Also, ")))
+                Err(AdminError::Rejected(run.outcome.warnings.join(". Also, ")))
             }
             result => result.map(|()| run.outcome),
         }
@@ -110,7 +110,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    async fn send_all(&mut self) -> Result<(), Failure> {
+    async fn send_all(&mut self) -> Result<(), AdminError> {
         let commits = self.lock.commits(self.client).await?;
         // All ends are read first, so that a copy that fails again waits for the next redrive.
         let mut ends = Vec::new();
@@ -178,14 +178,14 @@ impl Run<'_> {
         index: i32,
         commit: Option<&(i64, String)>,
         end: i64,
-    ) -> Result<Progress, Failure> {
+    ) -> Result<Progress, AdminError> {
         let topic = &mut self.plan.dead_letters;
         let start = topic.offset(self.client, index, OffsetSpec::Start).await?;
         let (name, id) = (&topic.name, topic.id());
         let (offset, metadata) = commit.cloned().unwrap_or_default();
         let reset = self.lock.reset_command();
         let mut progress =
-            Progress::decode(&id, index, offset, &metadata).ok_or_else(|| Failure::Data {
+            Progress::decode(&id, index, offset, &metadata).ok_or_else(|| AdminError::Data {
                 what: format!("the redrive's progress in {name} partition {index}"),
                 problem: format!("unknown format; use a newer ottla, or set it with `{reset}`"),
             })?;
@@ -228,7 +228,7 @@ impl Run<'_> {
         progress: &mut Progress,
         scan: &mut Scan,
         end: i64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), AdminError> {
         let index = progress.partition;
         let range = scan.offset..end.min(scan.offset + WINDOW_OFFSETS);
         let topic = &mut self.plan.dead_letters;

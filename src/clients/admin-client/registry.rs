@@ -1,10 +1,10 @@
 //! A client for the schema registry's REST API.
 
+use crate::AdminError;
 use bytes::Bytes;
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value::shown;
 use ottla_client::{Client, ClientError};
 use ottla_net::BoxFuture;
+use ottla_notation::value::shown;
 use ottla_protocol::messages::OttlaSchemaRegistryRequest;
 use ottla_schema_budget::Shortage;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -30,7 +30,7 @@ pub enum RegistryError {
     },
     /// There was no usable response.
     #[error(transparent)]
-    Failed(#[from] Failure),
+    Failed(#[from] AdminError),
 }
 
 impl RegistryError {
@@ -50,7 +50,7 @@ impl RegistryError {
         match self {
             Self::Api { status, .. } => matches!(status, 408 | 429 | 500 | 502..=504),
             Self::Failed(failure) => {
-                matches!(failure, Failure::Client(error) if error.is_retriable())
+                matches!(failure, AdminError::Client(error) if error.is_retriable())
             }
         }
     }
@@ -95,7 +95,7 @@ impl Registry for Client {
                     UNSUPPORTED,
                     format!("Broker {broker} has no schema registry."),
                 )),
-                Err(error) => Err(Failure::from(error).into()),
+                Err(error) => Err(AdminError::from(error).into()),
             }
         })
     }
@@ -139,7 +139,7 @@ pub async fn call<T: DeserializeOwned>(
     }
     serde_json::from_slice(&body).map_err(|error| {
         let what = format!("the schema registry's response to {method} {target}");
-        Failure::Data {
+        AdminError::Data {
             what,
             problem: error.to_string(),
         }

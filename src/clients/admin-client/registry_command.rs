@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use crate::AdminError;
 use bytes::Bytes;
-use ottla_cli_common::connect::Failure;
 use ottla_client::Retry;
 use ottla_net::BoxFuture;
 
 use crate::registry::{Registry, RegistryError};
 
-impl From<RegistryError> for Failure {
+impl From<RegistryError> for AdminError {
     fn from(error: RegistryError) -> Self {
         match error {
             RegistryError::Failed(failure) => failure,

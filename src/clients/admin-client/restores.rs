@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_cli_common::times::format_time;
 use ottla_client::{Client, ClientError};
+use ottla_notation::times::format_time;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::admin::{PartitionRestore, restore_state, storage_action};
 use ottla_protocol::messages::{OttlaStorageRequest, OttlaStorageResponse};

@@ -1,66 +1,15 @@
-//! Helpers shared by the ACL commands: parsing arguments, and fetching and printing ACLs.
+//! Parses the parts of ACLs, and fetches them.
 
-use ottla_cli_common::connect::{Failure, Format};
-use ottla_cli_common::output::{print_json, print_table};
-use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
 use ottla_config::lenient;
+use ottla_notation::value;
 use ottla_protocol::messages::create_acls::AclCreation;
 use ottla_protocol::messages::delete_acls::DeleteAclsFilter;
-use ottla_state::access::{Acl, CLUSTER_NAME, Operation, Pattern, Permission, ResourceType};
+use ottla_state::access::{Acl, Operation, Pattern, Permission, ResourceType};
 use serde_json::{Value, json};
 
 /// The wildcard that matches any resource name or host.
 pub const ALL: &str = "*";
-
-/// The command-line options that select ACL resources.
-#[derive(Debug, clap::Args)]
-pub struct Resources {
-    /// A topic, or * for all; may be repeated.
-    #[arg(long, value_parser = topic)]
-    topic: Vec<String>,
-    /// A group, or * for all; may be repeated.
-    #[arg(long, value_parser = value::group)]
-    group: Vec<String>,
-    /// A transactional id, or * for all; may be repeated.
-    #[arg(long, value_name = "ID", value_parser = value::transactional_id)]
-    transactional_id: Vec<String>,
-    /// The cluster itself.
-    #[arg(long)]
-    cluster: bool,
-}
-
-impl Resources {
-    /// Returns the type and name of each selected resource.
-    pub fn all(&self) -> Vec<(ResourceType, &str)> {
-        let kinds = [
-            (ResourceType::Topic, &self.topic),
-            (ResourceType::Group, &self.group),
-            (ResourceType::TransactionalId, &self.transactional_id),
-        ];
-        let named = kinds
-            .into_iter()
-            .flat_map(|(kind, names)| names.iter().map(move |name| (kind, name.as_str())));
-        named
-            .chain(
-                self.cluster
-                    .then_some((ResourceType::Cluster, CLUSTER_NAME)),
-            )
-            .collect()
-    }
-
-    /// Returns the selected resources, or a usage error if there are none.
-    pub fn require_any(&self) -> Result<Vec<(ResourceType, &str)>, Failure> {
-        let missing = || {
-            Failure::Usage(
-                "specify a resource: --topic, --group, --transactional-id or --cluster".to_owned(),
-            )
-        };
-        Some(self.all())
-            .filter(|all| !all.is_empty())
-            .ok_or_else(missing)
-    }
-}
 
 /// Returns the pattern type for a resource name. The cluster resource is always literal.
 pub fn pattern(kind: ResourceType, is_prefix: bool) -> Pattern {
@@ -71,7 +20,8 @@ pub fn pattern(kind: ResourceType, is_prefix: bool) -> Pattern {
     }
 }
 
-fn topic(text: &str) -> Result<String, String> {
+/// Parses the name of a topic, or the wildcard.
+pub fn topic(text: &str) -> Result<String, String> {
     match lenient::unquoted(text) {
         ALL => Ok(ALL.to_owned()),
         name if name.ends_with(ALL) => Err("* is only valid on its own: to match a prefix, give \
@@ -158,42 +108,4 @@ pub fn exact_filter(acl: &Acl) -> DeleteAclsFilter {
 pub fn to_json(acl: &Acl) -> Value {
     json!({"principal": acl.principal, "permission": acl.permission.name(), "operation": acl.operation.name(),
            "resource_type": acl.resource_type.name(), "name": acl.name, "pattern": acl.pattern.name(), "host": acl.host})
-}
-
-/// Prints ACLs in the given format.
-pub fn print(acls: &[Acl], format: Format) -> Result<(), Failure> {
-    if format == Format::Json {
-        return print_json(&json!({ "acls": acls.iter().map(to_json).collect::<Vec<_>>() }));
-    }
-    let row = |acl: &Acl| {
-        let Acl {
-            resource_type,
-            name,
-            pattern,
-            principal,
-            host,
-            operation,
-            permission,
-        } = acl;
-        [
-            principal.as_str(),
-            permission.name(),
-            operation.name(),
-            resource_type.name(),
-            name.as_str(),
-            pattern.name(),
-            host.as_str(),
-        ]
-        .map(value::shown)
-    };
-    let columns = [
-        "PRINCIPAL",
-        "PERMISSION",
-        "OPERATION",
-        "RESOURCE",
-        "NAME",
-        "PATTERN",
-        "HOST",
-    ];
-    print_table(columns, &acls.iter().map(row).collect::<Vec<_>>())
 }

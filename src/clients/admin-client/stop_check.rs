@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::AdminError;
 use ottla_base::list::abbreviated;
-use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_quorum::{
@@ -50,11 +50,11 @@ pub async fn check_stop(
     client: &mut Client,
     broker: i32,
     allow_offline: bool,
-) -> Result<Verdict, Failure> {
+) -> Result<Verdict, AdminError> {
     let degraded = Box::pin(avoid_degraded(client)).await?;
     let brokers = describe(client).await?.brokers;
     let Some(described) = brokers.iter().find(|it| it.broker_id == broker) else {
-        return Err(Failure::NotFound(format!(
+        return Err(AdminError::NotFound(format!(
             "the cluster has no broker {broker}"
         )));
     };
@@ -97,7 +97,7 @@ async fn ask_neighbors(
     (broker, allow_offline): (i32, bool),
     mut quorums: Vec<Quorum>,
     listed: &BTreeSet<i32>,
-) -> Result<Verdict, Failure> {
+) -> Result<Verdict, AdminError> {
     let (mut poor_links, mut causes) = (BTreeSet::new(), Vec::new());
     let (mut up, mut offline) = (BTreeSet::new(), BTreeSet::new());
     let affected = quorums.iter().filter(|it| it.voters.contains(&broker));

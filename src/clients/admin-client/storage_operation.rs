@@ -7,8 +7,8 @@ mod results;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-use ottla_cli_common::host::units::now_ms;
 use ottla_client::{Client, ClientError};
+use ottla_notation::units::now_ms;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::OttlaStorageRequest;
 use ottla_protocol::messages::admin::{BackupTopic, storage_action, storage_scope};

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_base::printable::shown;
-use ottla_cli_common::host::units::in_units;
-use ottla_cli_common::times::{format_span, format_time};
 use ottla_client::{Client, ClientError};
+use ottla_notation::times::{format_span, format_time};
+use ottla_notation::units::in_units;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::admin::{OverdueUpload, storage_action};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use crate::AdminError;
 use bytes::Bytes;
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value::shown;
 use ottla_client::{Client, ClientError};
+use ottla_notation::value::shown;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::OttlaTableRequest;
@@ -176,12 +176,12 @@ pub fn request(action: TableAction, table: &str) -> OttlaTableRequest {
 }
 
 /// Returns the status of the tables that the client may describe.
-pub async fn list(client: &mut Client) -> Result<Vec<TableStatus>, Failure> {
+pub async fn list(client: &mut Client) -> Result<Vec<TableStatus>, AdminError> {
     call(client, &request(TableAction::List, "")).await
 }
 
 /// Returns a table's status.
-pub async fn describe(client: &mut Client, table: &str) -> Result<TableStatus, Failure> {
+pub async fn describe(client: &mut Client, table: &str) -> Result<TableStatus, AdminError> {
     call(client, &request(TableAction::Describe, table)).await
 }
 
@@ -189,10 +189,12 @@ pub async fn describe(client: &mut Client, table: &str) -> Result<TableStatus, F
 pub async fn call<T: DeserializeOwned>(
     client: &mut Client,
     request: &OttlaTableRequest,
-) -> Result<T, Failure> {
-    serde_json::from_slice(&call_for_json(client, request).await?).map_err(|error| Failure::Data {
-        what: "the response about tables".to_owned(),
-        problem: error.to_string(),
+) -> Result<T, AdminError> {
+    serde_json::from_slice(&call_for_json(client, request).await?).map_err(|error| {
+        AdminError::Data {
+            what: "the response about tables".to_owned(),
+            problem: error.to_string(),
+        }
     })
 }
 
@@ -200,7 +202,7 @@ pub async fn call<T: DeserializeOwned>(
 pub async fn call_for_json(
     client: &mut Client,
     request: &OttlaTableRequest,
-) -> Result<Bytes, Failure> {
+) -> Result<Bytes, AdminError> {
     let timeout = client.timeout().max(RESPONSE_TIMEOUT_MIN);
     let connection = client.any().await?;
     if connection.version(ApiKey::OttlaTable).is_err() {
@@ -210,9 +212,9 @@ pub async fn call_for_json(
     let message = response.error_message.as_deref();
     let text = shown(message.unwrap_or_default());
     match response.error_code {
-        ErrorCode::REQUEST_TIMED_OUT => Err(Failure::Unavailable(text)),
-        ErrorCode::RESOURCE_NOT_FOUND => Err(Failure::NotFound(text)),
-        ErrorCode::POLICY_VIOLATION => Err(Failure::Rejected(text)),
+        ErrorCode::REQUEST_TIMED_OUT => Err(AdminError::Unavailable(text)),
+        ErrorCode::RESOURCE_NOT_FOUND => Err(AdminError::NotFound(text)),
+        ErrorCode::POLICY_VIOLATION => Err(AdminError::Rejected(text)),
         code => {
             ClientError::check(&format!("table {}", &*request.table), code, message)?;
             Ok(response.result)

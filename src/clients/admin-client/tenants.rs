@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli_common::quantity;
-use ottla_cli_common::value::shown;
 use ottla_client::all_tenants;
 use ottla_client::{Client, ClientError};
+use ottla_notation::quantity;
+use ottla_notation::value::shown;
 use ottla_protocol::messages::alter_user_scram_credentials::ScramCredentialUpsertion;
 use ottla_protocol::messages::tenant::{DescribedTenant, DescribedView, TenantFigure, action};
 use ottla_protocol::messages::{OttlaTenantRequest, OttlaViewRequest};

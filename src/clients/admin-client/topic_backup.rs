@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ottla_cli_common::times::format_span;
 use ottla_client::Client;
+use ottla_notation::times::format_span;
 use ottla_protocol::messages::admin::storage_scope;
 use tokio::time::timeout;
 

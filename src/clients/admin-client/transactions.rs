@@ -1,7 +1,7 @@
 //! Lists and describes the transactional ids of all transaction coordinators.
 
-use ottla_cli_common::host::units::now_ms;
 use ottla_client::{Client, ClientError, Retry};
+use ottla_notation::units::now_ms;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_transactions::TransactionState;
 use ottla_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};

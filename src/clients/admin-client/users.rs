@@ -1,6 +1,6 @@
 //! Lists SCRAM users, and sets and deletes their passwords.
 
-use ottla_cli_common::connect::Failure;
+use crate::AdminError;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::alter_user_scram_credentials::{
@@ -57,10 +57,10 @@ pub async fn delete_password(
     client: &mut Client,
     name: &str,
     if_exists: bool,
-) -> Result<(), Failure> {
+) -> Result<(), AdminError> {
     let found = describe(client, Some(name)).await?;
     if found.is_empty() && !if_exists {
-        return Err(Failure::NotFound(format!("user {name} does not exist")));
+        return Err(AdminError::NotFound(format!("user {name} does not exist")));
     }
     for credential in found.iter().flat_map(|user| &user.credential_infos) {
         let deletion = ScramCredentialDeletion {

@@ -180,6 +180,30 @@ fn with_reason(code: &ErrorCode, message: Option<&str>) -> String {
 }
 
 impl ClientError {
+    /// Returns whether the request was denied by ACLs.
+    #[must_use]
+    pub fn is_unauthorized(&self) -> bool {
+        matches!(
+            self.code(),
+            Some(
+                ErrorCode::TOPIC_AUTHORIZATION_FAILED
+                    | ErrorCode::GROUP_AUTHORIZATION_FAILED
+                    | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+                    | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+            )
+        )
+    }
+
+    /// Returns whether the topic, partition or transactional id does not exist.
+    #[must_use]
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, Self::NoPartition { .. })
+            || matches!(
+                self.code(),
+                Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::TRANSACTIONAL_ID_NOT_FOUND)
+            )
+    }
+
     /// Converts a broker's error code into a `Result`.
     ///
     /// # Errors

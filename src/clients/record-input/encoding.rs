@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ottla_admin_client::serdes::{Encoder, Part};
-use ottla_cli_common::value::shown;
+use ottla_notation::value::shown;
 use ottla_schema::json::Json;
 use ottla_schema::{EncodeOptions, Input, PayloadError, Setting, Warnings};
 

@@ -101,7 +101,7 @@ pub fn problem(error: &serde_json::Error) -> String {
         .chars()
         .take(CHARACTERS_MAX)
         .collect();
-    ottla_cli_common::value::shown(&JSON_TERMS.iter().fold(message, |message, (serde, json)| {
+    ottla_notation::value::shown(&JSON_TERMS.iter().fold(message, |message, (serde, json)| {
         message.replace(serde, json)
     }))
 }
@@ -135,6 +135,6 @@ pub fn common_mistake(json: &[u8], at: usize) -> String {
     }
     let mistake = ottla_schema::json::mistake_between_values(&before, &rest);
     mistake.map_or_else(String::new, |it| {
-        format!(" ({})", ottla_cli_common::value::shown(&it))
+        format!(" ({})", ottla_notation::value::shown(&it))
     })
 }

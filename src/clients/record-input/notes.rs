@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_cli_common::value::shown;
+use ottla_notation::value::shown;
 
 const KINDS_MAX: usize = 50;
 /// The length limit of a warning, which may quote the input.

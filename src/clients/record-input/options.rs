@@ -3,9 +3,9 @@
 use encoding_rs::{Encoding, UTF_8};
 use ottla_admin_client::registry::escape;
 use ottla_admin_client::serdes::Part;
-use ottla_cli_common::escape::unescape;
-use ottla_cli_common::value;
 use ottla_config::lenient;
+use ottla_notation::escape::unescape;
+use ottla_notation::value;
 use ottla_schema::JsonEncoding;
 use ottla_schema::text::TextOptions;
 

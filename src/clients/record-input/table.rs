@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::Read;
 
-use ottla_cli_common::value::shown;
+use ottla_notation::value::shown;
 
 use crate::notes::Notes;
 use crate::options::{Frontend, Options, rules_differ};

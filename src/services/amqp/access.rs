@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_cli_common::connect::Failure;
+use ottla_admin_client::AdminError;
 use ottla_client::{Client, Credentials, RemoteCluster};
 use ottla_http_server::auth::{AuthError, Authenticator, Authorization};
 use ottla_http_server::guard;
@@ -42,10 +42,10 @@ pub(crate) fn stable_hash(text: &str) -> u64 {
     u64::from_be_bytes(*sha256(&[text]).first_chunk().expect("SHA-256 has 32 bytes")).max(1)
 }
 
-impl From<Failure> for Fault {
-    fn from(failure: Failure) -> Self {
+impl From<AdminError> for Fault {
+    fn from(failure: AdminError) -> Self {
         match failure {
-            Failure::Client(error) => error.into(),
+            AdminError::Client(error) => error.into(),
             other => Self::new(condition::PRECONDITION_FAILED, other.to_string()),
         }
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_port::PeerAddress;
-use ottla_cli_common::connect::Failure;
 use ottla_client::{ClientError, Login};
 use ottla_config::Mechanism;
 
@@ -109,7 +109,7 @@ impl LoginHandler {
             }
             Err(failure) => {
                 let why = match failure {
-                    Failure::Client(ClientError::Denied { what, .. })
+                    AdminError::Client(ClientError::Denied { what, .. })
                         if what.starts_with("authenticating") =>
                     {
                         "The broker rejected these credentials. The broker's log has the reason."
@@ -125,7 +125,7 @@ impl LoginHandler {
 
 /// Tries the form's credentials with each candidate mechanism, and returns the first login that the
 /// broker accepts.
-async fn authenticate(visit: &PageRequest) -> Result<Login, Failure> {
+async fn authenticate(visit: &PageRequest) -> Result<Login, AdminError> {
     let (mechanisms, user, secret) = match visit.field("bearer").trim() {
         "" => (
             visit.site.password_mechanisms(),
@@ -134,7 +134,7 @@ async fn authenticate(visit: &PageRequest) -> Result<Login, Failure> {
         ),
         token => (vec![Mechanism::OauthBearer], "", token),
     };
-    let mut failure = Failure::Usage("This broker does not accept passwords.".to_owned());
+    let mut failure = AdminError::Usage("This broker does not accept passwords.".to_owned());
     for mechanism in mechanisms {
         let login = Login {
             mechanism,
@@ -144,7 +144,7 @@ async fn authenticate(visit: &PageRequest) -> Result<Login, Failure> {
         };
         match visit.site.connect(Some(&login), TIMEOUT).await {
             Ok(_) => return Ok(login),
-            Err(denied @ Failure::Client(ClientError::Denied { .. })) => failure = denied,
+            Err(denied @ AdminError::Client(ClientError::Denied { .. })) => failure = denied,
             Err(other) => return Err(other),
         }
     }

@@ -8,8 +8,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use futures::future::LocalBoxFuture;
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::impact::Impact;
-use ottla_cli_common::connect::Failure;
 
 use crate::page_request::{PageRequest, PageResponse, PageResult};
 use crate::show::{input, sentence, with_code};
@@ -38,7 +38,7 @@ pub(super) struct Plan<'a> {
     change: LocalBoxFuture<'a, PageResult>,
 }
 
-pub(super) type PlanResult<'a> = Result<Plan<'a>, Failure>;
+pub(super) type PlanResult<'a> = Result<Plan<'a>, AdminError>;
 
 impl Confirmation {
     pub(super) fn new(button: &'static str, cancel_url: String, impact: Impact) -> Self {
@@ -124,7 +124,7 @@ impl Plan<'_> {
         if let Some((_, name)) = &confirmation.typed_name
             && visit.field(TYPED_NAME).trim() != name.trim()
         {
-            return Err(Failure::Usage(format!(
+            return Err(AdminError::Usage(format!(
                 "Nothing was deleted: type {name} to confirm."
             )));
         }

@@ -11,9 +11,8 @@ use axum::extract::{ConnectInfo, Request};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use maud::Markup;
+use ottla_admin_client::AdminError;
 use ottla_admin_port::{PeerAddress, SMALL_BODY_BYTES, announced_bytes};
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::exit::Exit;
 use ottla_client::ClientError;
 use tokio::time::timeout;
 
@@ -314,8 +313,8 @@ impl Dispatcher {
         }
     }
 
-    fn fail(&self, visit: &PageRequest, failure: &Failure) -> Response {
-        if matches!(failure, Failure::Client(ClientError::Denied { .. }))
+    fn fail(&self, visit: &PageRequest, failure: &AdminError) -> Response {
+        if matches!(failure, AdminError::Client(ClientError::Denied { .. }))
             && visit.session.login.is_some()
         {
             // The password was changed, or the token has expired.
@@ -327,11 +326,13 @@ impl Dispatcher {
             );
         }
 
-        let status = match failure.exit() {
+        let status = match &failure {
             _ if failure.is_unauthorized() => StatusCode::FORBIDDEN,
-            Exit::Usage => StatusCode::BAD_REQUEST,
-            Exit::NotFound => StatusCode::NOT_FOUND,
-            Exit::Unreachable => StatusCode::BAD_GATEWAY,
+            AdminError::Usage(_) => StatusCode::BAD_REQUEST,
+            AdminError::Client(error) if error.is_unreachable() => StatusCode::BAD_GATEWAY,
+            AdminError::Unavailable(_) => StatusCode::BAD_GATEWAY,
+            AdminError::Client(error) if error.is_not_found() => StatusCode::NOT_FOUND,
+            AdminError::NoGroup(_) | AdminError::NotFound(_) => StatusCode::NOT_FOUND,
             _ => StatusCode::CONFLICT,
         };
         let mut why = failure.to_string();

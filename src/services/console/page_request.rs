@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use maud::{Markup, html};
-use ottla_cli_common::connect::Failure;
+use ottla_admin_client::AdminError;
 use ottla_client::Client;
 use tokio::time::Instant;
 
@@ -60,7 +60,7 @@ pub(super) enum PageResponse {
     },
 }
 
-pub(super) type PageResult = Result<PageResponse, Failure>;
+pub(super) type PageResult = Result<PageResponse, AdminError>;
 
 pub(super) fn page(title: impl Into<String>, body: Markup) -> PageResult {
     page_with_actions(title, html! {}, body)
@@ -102,8 +102,8 @@ impl PageRequest {
     /// concurrently with its other requests.
     pub(super) async fn with_client<T>(
         &self,
-        work: impl AsyncFnOnce(&mut Client) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
+        work: impl AsyncFnOnce(&mut Client) -> Result<T, AdminError>,
+    ) -> Result<T, AdminError> {
         let (mut client, connected) = Box::pin(self.cached_or_new_client()).await?;
         client.set_reads_committed(false);
         let outcome = Box::pin(work(&mut client)).await?;
@@ -111,7 +111,7 @@ impl PageRequest {
         Ok(outcome)
     }
 
-    async fn cached_or_new_client(&self) -> Result<(Client, Instant), Failure> {
+    async fn cached_or_new_client(&self) -> Result<(Client, Instant), AdminError> {
         if let Some((mut client, connected)) = self.session.take_client() {
             let before = client.brokers().clone();
             // Discard the cached client if a broker may have restarted, because its connections
@@ -142,12 +142,12 @@ impl PageRequest {
         &self,
         name: &str,
         read: impl FnOnce(&str) -> Result<T, String>,
-    ) -> Result<T, Failure> {
-        read(self.field(name).trim()).map_err(|why| Failure::Usage(format!("{name}: {why}")))
+    ) -> Result<T, AdminError> {
+        read(self.field(name).trim()).map_err(|why| AdminError::Usage(format!("{name}: {why}")))
     }
 
     /// Parses a field as an integer. Returns `None` if the field is empty.
-    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Failure> {
+    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, AdminError> {
         let number = |text: &str| {
             text.parse()
                 .map_err(|_| format!("{text:?} is not an integer in the valid range"))
@@ -160,9 +160,9 @@ impl PageRequest {
         })
     }
 
-    pub(super) fn required_number<T: FromStr>(&self, name: &str) -> Result<T, Failure> {
+    pub(super) fn required_number<T: FromStr>(&self, name: &str) -> Result<T, AdminError> {
         self.number(name)?
-            .ok_or_else(|| Failure::Usage(format!("{name}: expected a number")))
+            .ok_or_else(|| AdminError::Usage(format!("{name}: expected a number")))
     }
 
     /// Returns the URL of this page with the given fields replaced. An empty value removes its

@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_admin_client::AdminError;
 use ottla_admin_client::record_filter::RecordFilter;
 use ottla_admin_client::serdes::{MemoryBudget, Part};
-use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
 use ottla_client::reader::{FetchOptions, PartitionReader, fetch};
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
@@ -51,7 +51,7 @@ pub(super) struct Filter(RecordFilter);
 impl Filter {
     /// Creates a filter for records that have exactly this key, contain this text in any case, and
     /// satisfy these conditions on fields. An empty argument matches all records.
-    pub(super) fn new(key: &str, text: &str, fields: &str) -> Result<Self, Failure> {
+    pub(super) fn new(key: &str, text: &str, fields: &str) -> Result<Self, AdminError> {
         let [key, text] = [key, text].map(|it| Some(it).filter(|it| !it.is_empty()));
         let fields = Some(fields).filter(|it| !it.trim().is_empty());
         Ok(Self(
@@ -169,7 +169,7 @@ impl Scan {
         mut self,
         client: &mut Client,
         topic: &MetadataResponseTopic,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, AdminError> {
         let (started, (time, bytes)) = (Instant::now(), self.options.budget);
         let limits = FetchOptions {
             max_bytes: 2 << 20,
@@ -199,7 +199,7 @@ impl Scan {
         topic: &str,
         batches: PartitionReader,
         deadline: Instant,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), AdminError> {
         let partition = batches.position.partition;
         self.bytes += batches.bytes;
         for batch in batches {

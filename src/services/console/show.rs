@@ -2,9 +2,9 @@
 //! interpolated text.
 
 use maud::{Markup, Render, html};
-use ottla_cli_common::position::Position;
-use ottla_cli_common::times::parse_time;
-pub(super) use ottla_cli_common::times::{format_span as span, format_time as time};
+use ottla_notation::position::Position;
+use ottla_notation::times::parse_time;
+pub(super) use ottla_notation::times::{format_span as span, format_time as time};
 
 use crate::page_request::link;
 

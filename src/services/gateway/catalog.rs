@@ -2,8 +2,8 @@
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::tables::{self, TableAction};
-use ottla_cli_common::connect::Failure;
 use serde_json::json;
 
 use crate::error::{ApiError, ApiResult, UNAVAILABLE};
@@ -56,7 +56,7 @@ pub(crate) async fn exists(request: &Request, wanted: Wanted<'_>) -> ApiResult<R
 pub(crate) async fn get(request: &Request, wanted: Wanted<'_>) -> ApiResult<Response> {
     let failure = match Box::pin(respond(request, wanted)).await? {
         Ok(response) => return Ok(response),
-        Err(Failure::Unavailable(why)) => ApiError::new(UNAVAILABLE, why),
+        Err(AdminError::Unavailable(why)) => ApiError::new(UNAVAILABLE, why),
         Err(failure) => failure.into(),
     };
     let kind = match failure.status() {
@@ -67,7 +67,7 @@ pub(crate) async fn get(request: &Request, wanted: Wanted<'_>) -> ApiResult<Resp
     Ok(error(failure.status(), kind, &failure.message))
 }
 
-async fn respond(request: &Request, wanted: Wanted<'_>) -> ApiResult<Result<Response, Failure>> {
+async fn respond(request: &Request, wanted: Wanted<'_>) -> ApiResult<Result<Response, AdminError>> {
     let (mut session, namespace) = (request.session().await?, &request.table_namespace);
     let body = match wanted {
         Wanted::Namespace(given) | Wanted::Tables(given) | Wanted::Table(given, _)

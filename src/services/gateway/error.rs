@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::registry::RegistryError;
 use ottla_admin_client::serdes::Shortage;
-use ottla_cli_common::connect::Failure;
 use ottla_client::ClientError;
 use ottla_http_server::auth::CHALLENGE;
 use ottla_http_server::body::BodyError;
@@ -172,12 +172,14 @@ impl From<&ClientError> for ApiError {
     }
 }
 
-impl From<Failure> for ApiError {
-    fn from(failure: Failure) -> Self {
+impl From<AdminError> for ApiError {
+    fn from(failure: AdminError) -> Self {
         match failure {
-            Failure::Client(error) => error.into(),
-            Failure::NoGroup(_) | Failure::NotFound(_) => Self::new(NOT_FOUND, failure.to_string()),
-            Failure::Usage(_) => Self::bad_request(failure.to_string()),
+            AdminError::Client(error) => error.into(),
+            AdminError::NoGroup(_) | AdminError::NotFound(_) => {
+                Self::new(NOT_FOUND, failure.to_string())
+            }
+            AdminError::Usage(_) => Self::bad_request(failure.to_string()),
             _ => Self::new(KAFKA_ERROR, failure.to_string()),
         }
     }

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_cli_common::connect::Failure;
+use ottla_admin_client::AdminError;
 use ottla_client::{Client, ClientError, Credentials, LocalRoute, Login};
 use ottla_config::{CertificateFiles, ClientCertificates, Config, Mechanism};
 use ottla_schema_budget::MemoryBudget;
@@ -150,7 +150,7 @@ impl Site {
         &self,
         caller: Option<&Authorization>,
         timeout: Duration,
-    ) -> Result<Client, Failure> {
+    ) -> Result<Client, AdminError> {
         let Some(caller) = caller else {
             return self.connect(None, timeout).await;
         };
@@ -158,7 +158,7 @@ impl Site {
             Some(_) => self.password_mechanisms(),
             None => vec![Mechanism::OauthBearer],
         };
-        let mut failure = Failure::Usage("This broker does not accept passwords.".to_owned());
+        let mut failure = AdminError::Usage("This broker does not accept passwords.".to_owned());
         for mechanism in mechanisms {
             let login = Login {
                 mechanism,
@@ -167,7 +167,7 @@ impl Site {
                 token_file: None,
             };
             match self.connect(Some(&login), timeout).await {
-                Err(denied @ Failure::Client(ClientError::Denied { .. })) => failure = denied,
+                Err(denied @ AdminError::Client(ClientError::Denied { .. })) => failure = denied,
                 outcome => return outcome,
             }
         }
@@ -179,7 +179,7 @@ impl Site {
         &self,
         login: Option<&Login>,
         timeout: Duration,
-    ) -> Result<Client, Failure> {
+    ) -> Result<Client, AdminError> {
         let entrance = if login.is_some() {
             &self.closed
         } else {
@@ -187,12 +187,12 @@ impl Site {
         };
         let entrance = entrance
             .as_ref()
-            .ok_or_else(|| Failure::Usage("this broker has no such listener".to_owned()))?;
+            .ok_or_else(|| AdminError::Usage("this broker has no such listener".to_owned()))?;
         let tls = entrance
             .has_tls
             .then(|| local_config(&self.config, &entrance.certificate, false))
             .transpose();
-        let tls = tls.map_err(|problem| Failure::Data {
+        let tls = tls.map_err(|problem| AdminError::Data {
             what: "the brokers' CA".to_owned(),
             problem,
         })?;

@@ -25,5 +25,5 @@ mod status;
 mod sync;
 mod tracker;
 
-pub use profiles::{ProfileDirectory, Profiles, SourceProfile};
+pub use profiles::{Profiles, SourceProfile};
 pub use service::Links;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use ottla_admin_client::AdminError;
 use ottla_admin_client::links::{self, LinkStatus, MirrorState, MirrorStatus, Settings};
-use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
@@ -25,7 +25,7 @@ impl SourceLinks {
         }
         match tokio::time::timeout(LIST_TIMEOUT, Box::pin(links::describe(client))).await {
             Ok(Ok(all)) => Ok(Self(all)),
-            Ok(Err(Failure::Client(it)))
+            Ok(Err(AdminError::Client(it)))
                 if it.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) =>
             {
                 Ok(Self::default())

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli_common::suggest::closest;
 use ottla_http_server::target::Target;
+use ottla_notation::suggest::closest;
 use serde_json::value::RawValue;
 
 use crate::wire::to_json;

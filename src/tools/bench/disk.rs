@@ -7,10 +7,11 @@ use std::time::Duration;
 use ottla_cli_common::connect::{Failure, Format, seconds};
 use ottla_cli_common::host::probe;
 use ottla_cli_common::host::probe::{Bounds, Speed, SyncLatencies};
-use ottla_cli_common::host::units::in_units;
 use ottla_cli_common::host::volume::Volume;
+use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::{notice, value};
+use ottla_notation::units::in_units;
+use ottla_notation::value;
 use serde_json::{Value, json};
 
 /// The maximum disk space for the small-write tests. It also bounds the memory for their latency

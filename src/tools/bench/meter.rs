@@ -12,9 +12,10 @@ use std::{io, process};
 
 use hdrhistogram::Histogram;
 use ottla_cli_common::connect::{Connect, Failure, Format, seconds};
+use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::{notice, value};
 use ottla_config::lenient;
+use ottla_notation::value;
 use serde_json::{Value, json};
 
 use crate::process as proc;

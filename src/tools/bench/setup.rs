@@ -7,13 +7,14 @@ use std::time::Duration;
 use std::{io, thread};
 
 use hdrhistogram::Histogram;
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact;
 use ottla_admin_client::serdes::{Encoding, Part, TopicSubjects};
 use ottla_admin_client::topics::delete_topics;
 use ottla_cli_common::connect::{Connect, Failure, config};
-use ottla_cli_common::{notice, value};
+use ottla_cli_common::consent::Consent;
+use ottla_cli_common::notice;
 use ottla_client::{Client, ClientError, Endpoint, OffsetSpec, RETRY_PAUSE, Retry};
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};

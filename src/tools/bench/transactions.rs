@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use ottla_cli_common::connect::{Connect, Failure};
-use ottla_cli_common::host::units::now_ms;
-use ottla_cli_common::value;
 use ottla_client::TransactionManager;
 use ottla_client::sender::Sender;
+use ottla_notation::units::now_ms;
+use ottla_notation::value;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::record::NewRecord;

@@ -8,11 +8,11 @@ use std::{fs, io};
 use clap::Subcommand;
 use ottla_base::clock::{Clock, SystemClock};
 use ottla_broker::check_audit;
+use ottla_cli_common::arguments::normalize_path;
 use ottla_cli_common::connect::finish;
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::notice;
 use ottla_cli_common::output::print_text;
-use ottla_cli_common::value::normalize_path;
 use ottla_config::{
     Config, Flag, Problem, Problems, Secret, Sources, ValueOrigin, kafka_hint, lenient,
 };

@@ -1,5 +1,5 @@
 //! Keeps a mistyped flag from becoming one more name to delete. The confirmation of destructive
-//! commands is in [`ottla_admin_client::consent`].
+//! commands is in [`ottla_cli_common::consent`].
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Command};

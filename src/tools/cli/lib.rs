@@ -16,6 +16,7 @@ mod destructive;
 pub mod dev;
 pub mod doctor;
 mod host;
+mod link_profiles;
 pub mod logging;
 pub mod man;
 mod peer_client;
@@ -89,7 +90,7 @@ enum Command {
 /// Enables lenient value parsing for all arguments of the command and its subcommands.
 fn with_lenient_parsing(command: clap::Command) -> clap::Command {
     let command = command.mut_args(|argument| match argument.get_action().takes_values() {
-        true => ottla_cli_common::value::with_lenient_parsing(argument),
+        true => ottla_cli_common::arguments::with_lenient_parsing(argument),
         false => argument,
     });
     command.mut_subcommands(with_lenient_parsing)
@@ -174,8 +175,8 @@ pub fn run_with_version(
             if !error.use_stderr() {
                 return finish(printed.map_err(Failure::stdout)).into();
             }
-            if let Some(cause) = ottla_cli_common::value::lookalike(&arguments) {
-                notice!("\n{}", ottla_cli_common::value::shown(&cause));
+            if let Some(cause) = ottla_cli_common::arguments::lookalike(&arguments) {
+                notice!("\n{}", ottla_notation::value::shown(&cause));
             }
             if is_invalid_config(&error) {
                 return Exit::Failed.into();

@@ -6,9 +6,10 @@ use ottla_admin_client::impact::counted;
 use ottla_broker::repair::{CorruptLog, RepairError, RepairOptions, RepairReport, repair};
 use ottla_cli_common::connect::{Failure, Format, finish};
 use ottla_cli_common::exit::Exit;
+use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::{notice, value};
 use ottla_log::Hole;
+use ottla_notation::value;
 use serde_json::json;
 
 use crate::data_dir;

@@ -11,23 +11,25 @@ use ottla_base::clock::SystemClock;
 use ottla_base::flaws::Flaws;
 use ottla_broker::{Broker, Env, Tuning, watchdog};
 use ottla_cli_common::exit::Exit;
+use ottla_cli_common::notice;
 use ottla_cli_common::output::print_text;
-use ottla_cli_common::{notice, value};
 use ottla_config::{Config, Flag, MigrationEffect, kafka_hint};
 use ottla_console as console;
 use ottla_gateway::Gateway;
 use ottla_http_server::port::OpenPort;
 use ottla_http_server::site::LocalBroker;
-use ottla_link::{Links, ProfileDirectory};
+use ottla_link::Links;
 use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
 use ottla_net::TokioNetwork;
 use ottla_net::hinted::HintedNetwork;
+use ottla_notation::value;
 use ottla_server::Loggers;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::config::{LoadError, environment, load};
 use crate::descriptors::DescriptorBudget;
+use crate::link_profiles::ProfileDirectory;
 use crate::{logging, safe_stop};
 
 /// Run a broker.

@@ -8,11 +8,11 @@ use ottla_admin_client::groups::available_groups;
 use ottla_cli_common::connect::{Connect, Failure};
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::notice;
-use ottla_cli_common::suggest::closest;
-use ottla_cli_common::times::lacks_zone;
-use ottla_cli_common::value::shown;
 use ottla_client::Client;
 use ottla_config::lenient;
+use ottla_notation::suggest::closest;
+use ottla_notation::times::lacks_zone;
+use ottla_notation::value::shown;
 
 /// What the user typed.
 pub struct Hints {

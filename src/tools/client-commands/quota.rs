@@ -1,12 +1,13 @@
 //! `ottla quota ...`: manages client quotas.
 
 use clap::{ArgGroup, Subcommand};
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::quotas::{alter, describe, quota, rate};
+use ottla_cli_common::connect;
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::output::{print_json, print_table};
-use ottla_cli_common::{connect, value};
+use ottla_notation::value;
 use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
 use ottla_protocol::messages::describe_client_quotas::{EntityData, EntryData};
 use ottla_state::access::{EntityType, Quota};
@@ -144,10 +145,10 @@ impl EntityArgs {
 #[group(required = true, multiple = true)]
 struct RateArgs {
     /// The maximum bytes produced per second.
-    #[arg(long, value_name = "BYTES", value_parser = ottla_cli_common::quantity::size(1, BYTES_MAX))]
+    #[arg(long, value_name = "BYTES", value_parser = ottla_notation::quantity::size(1, BYTES_MAX))]
     producer_byte_rate: Option<u64>,
     /// The maximum bytes fetched per second.
-    #[arg(long, value_name = "BYTES", value_parser = ottla_cli_common::quantity::size(1, BYTES_MAX))]
+    #[arg(long, value_name = "BYTES", value_parser = ottla_notation::quantity::size(1, BYTES_MAX))]
     consumer_byte_rate: Option<u64>,
     /// The maximum request processing time, as a percentage of one core.
     #[arg(long, value_name = "PERCENT", value_parser = rate)]

@@ -198,7 +198,7 @@ fn problem_with_field(json: &[u8], error: &serde_json::Error) -> String {
         }
         Some(path) => format!(
             "{why}, in `{}`",
-            ottla_cli_common::value::shown(&path.chars().take(100).collect::<String>())
+            ottla_notation::value::shown(&path.chars().take(100).collect::<String>())
         ),
         None => why,
     }

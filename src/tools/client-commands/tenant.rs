@@ -3,17 +3,18 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::tenants::{self, Tenant, amount, parse_limit, size};
 use ottla_admin_client::topic_backup::prepare_deletion;
 use ottla_cli_common::connect::{self, Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::notice;
 use ottla_cli_common::output::{
     check_stdout_is_open, print_json, print_product, print_table, print_text,
 };
-use ottla_cli_common::value::{self, shown};
 use ottla_client::{Client, ClientError, all_tenants};
+use ottla_notation::value;
+use ottla_notation::value::shown;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::OttlaTenantRequest;
 use ottla_protocol::messages::tenant::{TenantFigure, action};

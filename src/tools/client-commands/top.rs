@@ -11,8 +11,8 @@ use std::time::Duration;
 use ottla_cli_common::connect::{self, Connect, Failure, Format};
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::{quantity, value};
 use ottla_client::Client;
+use ottla_notation::{quantity, value};
 
 use self::snapshot::Snapshot;
 use self::terminal::{Event, Terminal};

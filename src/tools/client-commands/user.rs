@@ -4,14 +4,15 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact;
 use ottla_admin_client::users::{delete_password, describe, mechanisms, set_password};
+use ottla_cli_common::connect;
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::output::{check_stdout_is_open, print_json, print_product, print_table};
-use ottla_cli_common::{connect, value};
 use ottla_client::{Client, read_secret, secret};
+use ottla_notation::value;
 use ottla_security::scram;
 use serde_json::json;
 
@@ -167,7 +168,7 @@ async fn delete(
     if consent.dry_run || !exists {
         return Ok(());
     }
-    delete_password(&mut client, name, if_exists).await
+    Ok(delete_password(&mut client, name, if_exists).await?)
 }
 
 async fn list(format: Format, connect: &Connect) -> Result<(), Failure> {

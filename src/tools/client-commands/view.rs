@@ -1,13 +1,14 @@
 //! `ottla view`: creates, lists, accepts and deletes views.
 
 use clap::Subcommand;
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::tenants::{self, View};
 use ottla_cli_common::connect::{self, Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_table};
-use ottla_cli_common::value::{self, shown};
+use ottla_notation::value;
+use ottla_notation::value::shown;
 use ottla_protocol::messages::OttlaViewRequest;
 use ottla_protocol::messages::tenant::action;
 use ottla_schema::filter::Filter;

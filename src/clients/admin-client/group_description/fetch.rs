@@ -1,6 +1,6 @@
 //! Asks a coordinator for a group with the API of each protocol in turn.
 
-use ottla_cli_common::connect::Failure;
+use crate::AdminError;
 use ottla_client::Client;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
@@ -11,8 +11,8 @@ use super::{Group, check, is_missing, missing_from_response, streams};
 /// Fetches a group's description from its coordinator.
 ///
 /// # Errors
-/// Returns [`Failure::NoGroup`] if the group does not exist.
-pub async fn describe_group(client: &mut Client, name: &str) -> Result<Group, Failure> {
+/// Returns [`AdminError::NoGroup`] if the group does not exist.
+pub async fn describe_group(client: &mut Client, name: &str) -> Result<Group, AdminError> {
     let mut coordinator = client.coordinator(name).await?;
     // Brokers before Kafka 3.7 do not support ConsumerGroupDescribe, and later ones may have it
     // disabled.
@@ -61,7 +61,7 @@ pub async fn describe_group(client: &mut Client, name: &str) -> Result<Group, Fa
         .ok_or_else(|| missing_from_response(name))?;
     if is_missing(&found) {
         let streams = Box::pin(streams::describe(client, name, coordinator)).await?;
-        return streams.ok_or_else(|| Failure::NoGroup(name.to_owned()));
+        return streams.ok_or_else(|| AdminError::NoGroup(name.to_owned()));
     }
     check(name, found.error_code, found.error_message.as_deref())?;
     Ok(Group::of_classic(coordinator, found))

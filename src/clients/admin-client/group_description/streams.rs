@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli_common::connect::Failure;
+use crate::AdminError;
 use ottla_client::Client;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
@@ -50,7 +50,7 @@ pub(super) async fn describe(
     client: &mut Client,
     name: &str,
     mut coordinator: i32,
-) -> Result<Option<Group>, Failure> {
+) -> Result<Option<Group>, AdminError> {
     if client
         .broker(coordinator)
         .await?

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli_common::host::units::now_ms;
 use ottla_client::{Client, TOPIC_RESOURCE};
+use ottla_notation::units::now_ms;
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult,

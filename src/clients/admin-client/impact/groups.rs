@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli_common::connect::Failure;
+use crate::AdminError;
 use ottla_client::Client;
 use ottla_protocol::messages::incremental_alter_configs::AlterableConfig;
 use ottla_state::group_config;
@@ -21,7 +21,7 @@ impl Inspector<'_> {
     async fn queue_jobs(&mut self, group: &str) -> Option<Count> {
         match until(self.deadline, describe_queue(self.client, group)).await {
             Some(Ok(queue)) => Some(queue.partitions.iter().map(unfinished_jobs).collect()),
-            Some(Err(Failure::NoGroup(_))) => None,
+            Some(Err(AdminError::NoGroup(_))) => None,
             _ => Some(Count::UNKNOWN),
         }
     }
@@ -63,7 +63,8 @@ pub async fn of_group_deletion(client: &mut Client, groups: &[&str]) -> Impact {
             (Some(_), None) => {
                 let described = until(inspector.deadline, describe_group(inspector.client, group));
                 // In Kafka, it may still be a share group.
-                if inspector.has_queues && matches!(described.await, Some(Err(Failure::NoGroup(_))))
+                if inspector.has_queues
+                    && matches!(described.await, Some(Err(AdminError::NoGroup(_))))
                 {
                     inspector.impact.missing.push(format!("group {group}"));
                     continue;

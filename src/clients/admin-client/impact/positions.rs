@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::host::units::now_ms;
-use ottla_cli_common::position::Position;
-use ottla_cli_common::times::format_time;
+use crate::AdminError;
+use ottla_notation::position::Position;
+use ottla_notation::times::format_time;
+use ottla_notation::units::now_ms;
 
 use super::count::counted;
 use super::inspector::{Inspector, Offsets};
@@ -21,10 +21,10 @@ const PLAUSIBLE_UNIX_MS: Range<i64> = 1_000_000_000_000..10_000_000_000_000;
 ///
 /// # Errors
 /// Fails for a time that is more than a century ahead.
-pub fn check_trim_position(position: Position) -> Result<(), Failure> {
+pub fn check_trim_position(position: Position) -> Result<(), AdminError> {
     match position {
         Position::Time(time) if time.saturating_sub(now_ms()) > CENTURY_MS => {
-            Err(Failure::Usage(format!(
+            Err(AdminError::Usage(format!(
                 "the time {} is more than 100 years in the future: check the year, and give a Unix \
                  time in milliseconds; to delete all records, use --before end",
                 format_time(time)

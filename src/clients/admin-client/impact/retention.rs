@@ -1,6 +1,6 @@
 //! Decides which config changes can lose records.
 
-use ottla_cli_common::quantity::{format_duration, format_size};
+use ottla_notation::quantity::{format_duration, format_size};
 use ottla_state::group_config::{
     DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, RETENTION_HOLD, SUBSCRIPTION_ID,
 };

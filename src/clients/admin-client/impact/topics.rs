@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::slice;
 
-use ottla_cli_common::position::Position;
 use ottla_client::Client;
+use ottla_notation::position::Position;
 
 use super::count::Count;
 use super::inspector::{Inspector, Offsets, until};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_cli_common::connect::Failure;
+use crate::AdminError;
 use ottla_client::{Client, ClientError, RETRY_PAUSE};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
@@ -114,16 +114,16 @@ pub struct Outcome {
 }
 
 /// Returns the status of all links.
-pub async fn describe(client: &mut Client) -> Result<Vec<LinkStatus>, Failure> {
+pub async fn describe(client: &mut Client) -> Result<Vec<LinkStatus>, AdminError> {
     call(client, Vec::new()).await
 }
 
 /// Changes a link.
-pub async fn change(client: &mut Client, request: &LinkRequest) -> Result<Outcome, Failure> {
+pub async fn change(client: &mut Client, request: &LinkRequest) -> Result<Outcome, AdminError> {
     call(client, serde_json::to_vec(request).expect("it has no maps")).await
 }
 
-async fn call<T: DeserializeOwned>(client: &mut Client, change: Vec<u8>) -> Result<T, Failure> {
+async fn call<T: DeserializeOwned>(client: &mut Client, change: Vec<u8>) -> Result<T, AdminError> {
     let (request, timeout) = (
         OttlaLinkRequest {
             change: change.into(),
@@ -140,26 +140,28 @@ async fn call<T: DeserializeOwned>(client: &mut Client, change: Vec<u8>) -> Resu
             .call(&request, timeout.max(RESPONSE_TIMEOUT_MIN))
             .await?;
         let message =
-            ottla_cli_common::value::shown(response.error_message.as_deref().unwrap_or_default());
+            ottla_notation::value::shown(response.error_message.as_deref().unwrap_or_default());
         match response.error_code {
             ErrorCode::BROKER_NOT_AVAILABLE if Instant::now() < deadline => {
                 sleep(RETRY_PAUSE).await
             }
             ErrorCode::BROKER_NOT_AVAILABLE | ErrorCode::REQUEST_TIMED_OUT => {
-                return Err(Failure::Unavailable(message));
+                return Err(AdminError::Unavailable(message));
             }
-            ErrorCode::RESOURCE_NOT_FOUND => return Err(Failure::NotFound(message)),
-            ErrorCode::INVALID_REQUEST => return Err(Failure::Usage(message)),
-            ErrorCode::POLICY_VIOLATION => return Err(Failure::Rejected(message)),
+            ErrorCode::RESOURCE_NOT_FOUND => return Err(AdminError::NotFound(message)),
+            ErrorCode::INVALID_REQUEST => return Err(AdminError::Usage(message)),
+            ErrorCode::POLICY_VIOLATION => return Err(AdminError::Rejected(message)),
             code => {
                 ClientError::check(
                     "the request about links",
                     code,
                     response.error_message.as_deref(),
                 )?;
-                return serde_json::from_slice(&response.result).map_err(|error| Failure::Data {
-                    what: "the response about links".to_owned(),
-                    problem: error.to_string(),
+                return serde_json::from_slice(&response.result).map_err(|error| {
+                    AdminError::Data {
+                        what: "the response about links".to_owned(),
+                        problem: error.to_string(),
+                    }
                 });
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ottla_cli_common::times::format_span;
+use ottla_notation::times::format_span;
 use ottla_state::links::FailoverPlan;
 use serde::{Deserialize, Serialize};
 

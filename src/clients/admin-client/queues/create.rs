@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::host::units::now_ms;
-use ottla_cli_common::position::Position;
+use crate::AdminError;
 use ottla_client::{Client, ClientError, Retry};
+use ottla_notation::position::Position;
+use ottla_notation::units::now_ms;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::ShareGroupHeartbeatRequest;
 use ottla_protocol::messages::incremental_alter_configs::AlterableConfig;
@@ -70,7 +70,7 @@ struct Defaults {
 ///
 /// # Errors
 /// Fails if one of them is invalid.
-pub async fn validate_queue(client: &mut Client, new: &NewQueue) -> Result<(), Failure> {
+pub async fn validate_queue(client: &mut Client, new: &NewQueue) -> Result<(), AdminError> {
     check_not_a_view(client, &new.topic).await?;
     validate_group_configs(client, &new.group, changes(&new.configs)).await?;
     check_queue_name(client, &new.group).await?;
@@ -86,12 +86,12 @@ pub async fn validate_queue(client: &mut Client, new: &NewQueue) -> Result<(), F
 /// # Errors
 /// Fails without changing anything if a config, the partition count or a specified dead-letter
 /// topic is invalid.
-pub async fn create_queue(client: &mut Client, new: &NewQueue) -> Result<CreatedQueue, Failure> {
+pub async fn create_queue(client: &mut Client, new: &NewQueue) -> Result<CreatedQueue, AdminError> {
     let (group, topic) = (&*new.group, &*new.topic);
     check_not_a_view(client, topic).await?;
     validate_group_configs(client, group, changes(&new.configs)).await?;
     let partitions = match describe_queue(client, group).await {
-        Err(Failure::NoGroup(_)) => {
+        Err(AdminError::NoGroup(_)) => {
             check_queue_name(client, group).await?;
             Vec::new()
         }
@@ -191,7 +191,7 @@ async fn add_dead_letter_topic(
     new: &NewQueue,
     name: &str,
     created: &mut CreatedQueue,
-) -> Result<(), Failure> {
+) -> Result<(), AdminError> {
     let configs = dead_letters::topic_configs();
     let exists = check_dead_letter_topic(client, new, name).await?;
     if !exists && create_topic_if_missing(client, name, None, &configs).await? {
@@ -205,9 +205,9 @@ async fn check_dead_letter_topic(
     client: &mut Client,
     new: &NewQueue,
     name: &str,
-) -> Result<bool, Failure> {
+) -> Result<bool, AdminError> {
     if name == new.topic {
-        return Err(Failure::Usage(format!(
+        return Err(AdminError::Usage(format!(
             "the dead-letter topic must differ from the queue's topic {name}"
         )));
     }
@@ -217,7 +217,7 @@ async fn check_dead_letter_topic(
     if let Some(configs) = latest_topic_configs(client, name).await? {
         // The topic may hold other data, so changing its configs is left to the user.
         let problem = dead_letters::problem(name, &configs, &[source]);
-        return problem.map_or(Ok(true), |it| Err(Failure::Rejected(it)));
+        return problem.map_or(Ok(true), |it| Err(AdminError::Rejected(it)));
     }
     Ok(false)
 }
@@ -244,18 +244,18 @@ async fn add_default_dead_letter_topic(
     client: &mut Client,
     new: &NewQueue,
     created: &mut CreatedQueue,
-) -> Result<(), Failure> {
+) -> Result<(), AdminError> {
     let name = dead_letters::default_topic(&new.group);
     let config = Values::from([(DEAD_LETTER_TOPIC.to_owned(), name.clone())]);
     let add = async {
-        check_name(&name).map_err(|it| Failure::Usage(it.message))?;
+        check_name(&name).map_err(|it| AdminError::Usage(it.message))?;
         validate_group_configs(client, &new.group, changes(&config)).await?;
         add_dead_letter_topic(client, new, &name, created).await
     };
     match add.await {
         Ok(()) => created.configs.extend(config),
         // Another attempt may succeed, but only as long as the group is new.
-        Err(Failure::Client(error)) if error.is_retriable() || error.code().is_none() => {
+        Err(AdminError::Client(error)) if error.is_retriable() || error.code().is_none() => {
             return Err(error.into());
         }
         Err(failure) => created.warnings.push(format!(
@@ -273,7 +273,7 @@ async fn set_start_offsets(
     client: &mut Client,
     new: &NewQueue,
     policy: OffsetReset,
-) -> Result<(), Failure> {
+) -> Result<(), AdminError> {
     let position = match policy {
         OffsetReset::Earliest => Position::Start,
         OffsetReset::Latest => Position::End,
@@ -291,10 +291,10 @@ async fn set_start_offsets(
         let reset = async {
             let start = Target::To(position);
             let offsets = target_offsets(client, topics, start, &BTreeMap::new()).await?;
-            Ok::<_, Failure>(reset_queue(client, &new.group, &offsets).await?)
+            Ok::<_, AdminError>(reset_queue(client, &new.group, &offsets).await?)
         };
         let error = match reset.await {
-            Err(Failure::Client(error)) => error,
+            Err(AdminError::Client(error)) => error,
             outcome => return outcome,
         };
         if error.code() == Some(ErrorCode::NON_EMPTY_GROUP) && subscribe(client, new).await? {
@@ -306,7 +306,7 @@ async fn set_start_offsets(
 
 /// Adds the topic to a group that has workers, and so cannot be reset, by joining it briefly.
 /// Returns whether the group now reads the topic.
-async fn subscribe(client: &mut Client, new: &NewQueue) -> Result<bool, Failure> {
+async fn subscribe(client: &mut Client, new: &NewQueue) -> Result<bool, AdminError> {
     let (group, what) = (
         &*new.group,
         format!("joining share group {}", quoted(&new.group)),
@@ -336,7 +336,7 @@ async fn subscribe(client: &mut Client, new: &NewQueue) -> Result<bool, Failure>
     Ok(partitions.iter().any(|it| *it.topic == *new.topic))
 }
 
-async fn check_not_a_view(client: &mut Client, topic: &str) -> Result<(), Failure> {
+async fn check_not_a_view(client: &mut Client, topic: &str) -> Result<(), AdminError> {
     let why = Box::pin(crate::tenants::why_not_a_topic(client, topic)).await;
-    why.map_or(Ok(()), |it| Err(Failure::Rejected(it)))
+    why.map_or(Ok(()), |it| Err(AdminError::Rejected(it)))
 }

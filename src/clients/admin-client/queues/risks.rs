@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use ottla_cli_common::connect::Failure;
+use crate::AdminError;
 use ottla_client::Client;
 use ottla_state::group_config::{DEAD_LETTER_COPY, GroupConfig, RETENTION_HOLD};
 use ottla_state::metadata::names::check_name;
@@ -66,7 +66,7 @@ impl Risks {
         client: &mut Client,
         group: &str,
         topics: &BTreeSet<&str>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), AdminError> {
         let configs = group_configs(client, group).await?.into_iter();
         let values: Values = configs.map(|(name, (value, _))| (name, value)).collect();
         // Apache Kafka lacks the configs that the fixes set.
@@ -83,7 +83,7 @@ impl Risks {
             let has_letters = Some(topic) == letters;
             match latest_topic_configs(client, topic)
                 .await
-                .map_err(Failure::from)
+                .map_err(AdminError::from)
             {
                 Ok(Some(values)) if has_letters => self.check_letters(topic, &values, &sources),
                 Ok(Some(values)) => {

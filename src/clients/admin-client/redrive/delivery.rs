@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use crate::AdminError;
 use bytes::Bytes;
 use ottla_base::printable::shown;
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::host::units::now_ms;
 use ottla_client::{ClientError, OffsetSpec};
+use ottla_notation::units::now_ms;
 use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, advance_sequence};
 use ottla_protocol::compression::Compression;
 use ottla_protocol::error_code::ErrorCode;
@@ -43,7 +43,7 @@ impl Run<'_> {
         progress: &mut Progress,
         target: &Partition,
         copies: Vec<Record>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), AdminError> {
         let producer_id = match self.producer_id {
             Some(id) => id,
             None => *self.producer_id.insert(new_producer_id(self.client).await?),
@@ -62,7 +62,7 @@ impl Run<'_> {
     }
 
     /// Finishes the batch that an earlier run left pending, if any.
-    pub(super) async fn recover(&mut self, progress: &mut Progress) -> Result<(), Failure> {
+    pub(super) async fn recover(&mut self, progress: &mut Progress) -> Result<(), AdminError> {
         let Some((intent, letters)) = progress.pending.clone() else {
             return Ok(());
         };
@@ -90,12 +90,12 @@ impl Run<'_> {
     }
 
     /// Returns whether a batch's topic still exists. Fails if this run was not asked to write it.
-    async fn has_target(&mut self, intent: &Intent) -> Result<bool, Failure> {
+    async fn has_target(&mut self, intent: &Intent) -> Result<bool, AdminError> {
         if let Some(target) = self.plan.targets.get(&intent.topic) {
             return Ok(target.topic.id() == intent.topic_id);
         }
         match Topic::find(self.client, &intent.topic).await {
-            Ok(topic) if topic.id() == intent.topic_id => Err(Failure::Rejected(format!(
+            Ok(topic) if topic.id() == intent.topic_id => Err(AdminError::Rejected(format!(
                 "a redrive to topic {0} was interrupted: finish it with `--to {0}`",
                 shown(&intent.topic)
             ))),
@@ -111,7 +111,7 @@ impl Run<'_> {
         progress: &mut Progress,
         intent: &Intent,
         letters: &BTreeSet<i64>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), AdminError> {
         let (index, mut offset) = (progress.partition, progress.offset);
         let (end, mut copies) = (letters.last().map_or(0, |it| it + 1), Vec::new());
         while offset < end {
@@ -139,7 +139,7 @@ impl Run<'_> {
         intent: &Intent,
         mut copies: Vec<Record>,
         mut is_in_doubt: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), AdminError> {
         let mut retry = new_retry(self.client);
         loop {
             let batch = build_batch(intent, &mut copies);
@@ -204,7 +204,7 @@ impl Run<'_> {
     }
 
     /// Looks for a batch in the log, which works after the broker has expired its producer.
-    async fn search(&mut self, progress: &Progress, intent: &Intent) -> Result<Search, Failure> {
+    async fn search(&mut self, progress: &Progress, intent: &Intent) -> Result<Search, AdminError> {
         let is_wanted = |it: &BatchHeader| {
             (it.producer_id, it.base_sequence) == (intent.producer_id, intent.sequence)
         };
@@ -218,7 +218,9 @@ impl Run<'_> {
                 .await
             {
                 Err(error) if error.is_unauthorized() => return Ok(Search::Unknown),
-                Err(Failure::Client(it)) if it.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
+                Err(AdminError::Client(it))
+                    if it.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) =>
+                {
                     return Ok(Search::Unknown);
                 }
                 fetched => fetched?,
@@ -239,7 +241,13 @@ impl Run<'_> {
     }
 
     /// Names the letter that a topic has refused, and the ways to continue.
-    fn refusal(&self, index: i32, intent: &Intent, copy: &Record, error: ClientError) -> Failure {
+    fn refusal(
+        &self,
+        index: i32,
+        intent: &Intent,
+        copy: &Record,
+        error: ClientError,
+    ) -> AdminError {
         let raise = |config| {
             let (topic, bytes) = (&intent.topic, HEADER_BYTES + size_bytes(copy));
             format!("Run `ottla topic alter {topic} --set {config}={bytes}`")
@@ -251,7 +259,7 @@ impl Run<'_> {
             _ => return error.into(),
         };
         let (name, offset) = (&self.plan.dead_letters.name, copy.offset);
-        Failure::Rejected(format!(
+        AdminError::Rejected(format!(
             "cannot send the dead letter from offset {offset} of {name} partition {index}: {}. \
              {fix} and redrive again, or pass `--skip {index}:{offset}` to `ottla queue redrive`",
             error.to_string().trim_end_matches('.')

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::host::units::now_ms;
-use ottla_cli_common::value::shell_quote;
+use crate::AdminError;
 use ottla_client::{Client, ClientError, Retry, static_member};
+use ottla_notation::units::now_ms;
+use ottla_notation::value::shell_quote;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::consumer_protocol::{CONSUMER, Subscription};
 use ottla_protocol::error_code::ErrorCode;
@@ -54,7 +54,7 @@ impl Lock {
         client: &mut Client,
         share_group: &str,
         topic: &str,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, AdminError> {
         let mut lock = Self {
             group: format!("{GROUP_PREFIX}{share_group}"),
             topic: topic.to_owned(),
@@ -65,7 +65,7 @@ impl Lock {
         Ok(lock)
     }
 
-    async fn join(&mut self, client: &mut Client, retry: &mut Retry) -> Result<(), Failure> {
+    async fn join(&mut self, client: &mut Client, retry: &mut Retry) -> Result<(), AdminError> {
         while let Err(error) = self.try_join(client).await {
             retry.pause(error).await.map_err(explain)?;
         }
@@ -118,7 +118,7 @@ impl Lock {
         &mut self,
         client: &mut Client,
         progress: &Progress,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), AdminError> {
         let mut retry = new_retry(client);
         loop {
             let started_ms = now_ms();
@@ -176,11 +176,11 @@ impl Lock {
     }
 }
 
-fn explain(error: ClientError) -> Failure {
+fn explain(error: ClientError) -> AdminError {
     if !error.code().is_some_and(|code| FENCED.contains(&code)) {
         return error.into();
     }
     let message = "another redrive of this group has taken over, or this one was paused for too \
                    long; if no other is running, redrive again to continue";
-    Failure::Rejected(message.to_owned())
+    AdminError::Rejected(message.to_owned())
 }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::AdminError;
 use bytes::Bytes;
-use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
 use ottla_client::partitioner::Partitioner;
 use ottla_protocol::batch::HEADER_BYTES;
@@ -61,18 +61,18 @@ impl Plan {
         client: &mut Client,
         group: &str,
         destination: Option<&str>,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, AdminError> {
         let partitions = describe_queue(client, group).await?.partitions;
         let sources: BTreeSet<String> = partitions.iter().map(|it| it.topic.to_string()).collect();
         let mut configs = group_configs(client, group).await?;
         let (dead_letters, _) = configs.remove(DEAD_LETTER_TOPIC).unwrap_or_default();
         if dead_letters.is_empty() {
-            return Err(Failure::Usage(format!(
+            return Err(AdminError::Usage(format!(
                 "the group has no dead-letter topic: its {DEAD_LETTER_TOPIC} is not set"
             )));
         }
         if destination == Some(&dead_letters) {
-            return Err(Failure::Usage(format!(
+            return Err(AdminError::Usage(format!(
                 "{dead_letters} is the group's dead-letter topic: pass another topic to --to"
             )));
         }
@@ -158,11 +158,11 @@ impl Target {
         client: &mut Client,
         name: &str,
         is_read_by_group: bool,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, AdminError> {
         let topic = Topic::find(client, name).await?;
         let configs = match latest_topic_configs(client, name)
             .await
-            .map_err(Failure::from)
+            .map_err(AdminError::from)
         {
             Err(error) if error.is_unauthorized() => BTreeMap::new(),
             configs => configs?.unwrap_or_default(),

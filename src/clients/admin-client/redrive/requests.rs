@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
+use crate::AdminError;
 use bytes::Bytes;
-use ottla_cli_common::connect::Failure;
 use ottla_client::reader::{FetchOptions, PartitionReader, fetch};
 use ottla_client::{Client, ClientError, OffsetSpec, Retry};
 use ottla_protocol::batch::BatchHeader;
@@ -91,12 +91,12 @@ impl Topic {
         client: &mut Client,
         retry: &mut Retry,
         error: ClientError,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), AdminError> {
         retry.pause(error).await?;
         // If the lookup fails, the next attempt reports why.
         if let Ok(newer) = Self::find(client, &self.name).await {
             if newer.metadata.topic_id != self.metadata.topic_id {
-                return Err(Failure::Rejected(format!(
+                return Err(AdminError::Rejected(format!(
                     "topic {} was re-created during the redrive; redrive again",
                     self.name
                 )));
@@ -111,7 +111,7 @@ impl Topic {
         client: &mut Client,
         index: i32,
         spec: OffsetSpec,
-    ) -> Result<i64, Failure> {
+    ) -> Result<i64, AdminError> {
         let mut retry = new_retry(client);
         loop {
             let result = match self.leader(index) {
@@ -131,7 +131,7 @@ impl Topic {
         client: &mut Client,
         index: i32,
         range: Range<i64>,
-    ) -> Result<(Vec<Record>, i64), Failure> {
+    ) -> Result<(Vec<Record>, i64), AdminError> {
         let mut fetched = self
             .read(client, index, range.start, true, |_| true)
             .await?;
@@ -151,7 +151,7 @@ impl Topic {
         offset: i64,
         reads_committed: bool,
         is_selected: impl Fn(&BatchHeader) -> bool,
-    ) -> Result<Fetched, Failure> {
+    ) -> Result<Fetched, AdminError> {
         let mut retry = new_retry(client);
         let mut batches = loop {
             match self.fetch(client, index, offset, reads_committed).await {
@@ -231,8 +231,8 @@ impl Topic {
             })
     }
 
-    fn invalid(&self, index: i32, problem: &impl ToString) -> Failure {
-        Failure::Data {
+    fn invalid(&self, index: i32, problem: &impl ToString) -> AdminError {
+        AdminError::Data {
             what: format!("reading {} partition {index}", self.name),
             problem: problem.to_string(),
         }

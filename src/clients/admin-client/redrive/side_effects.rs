@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_cli_common::connect::Failure;
+use crate::AdminError;
 use ottla_client::Client;
 use tokio::time::Instant;
 
@@ -103,7 +103,7 @@ async fn topics_of(
     client: &mut Client,
     group: &str,
     is_share: bool,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Vec<String>, AdminError> {
     if is_share {
         let partitions = describe_queue(client, group).await?.partitions;
         return Ok(partitions.iter().map(|it| it.topic.to_string()).collect());

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value::shown;
+use crate::AdminError;
+use ottla_notation::value::shown;
 use ottla_state::schemas::names::{context_of, qualify};
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ use crate::registry::{if_found, settings_path};
 /// Follows an import, and can stop it.
 pub trait Observer: Send {
     /// Is called between requests, so that no change is in flight if it stops the import.
-    fn next_step(&mut self) -> Result<(), Failure>;
+    fn next_step(&mut self) -> Result<(), AdminError>;
     /// Receives a message about what a failed import has left behind.
     fn warn(&mut self, message: &str);
 }
@@ -58,7 +58,7 @@ pub async fn run(
     (source, target): (&Catalog, &Catalog),
     problems: &mut Vec<Problem>,
     observer: &mut dyn Observer,
-) -> Result<Changes, Failure> {
+) -> Result<Changes, AdminError> {
     let mut import = Import {
         registry,
         source,
@@ -91,7 +91,7 @@ struct Import<'a> {
 }
 
 /// Separates the rejection of one request, as `Ok(Err(reason))`, from what ends the import.
-fn rejection<T>(outcome: Result<T, RegistryError>) -> Result<Result<(), String>, Failure> {
+fn rejection<T>(outcome: Result<T, RegistryError>) -> Result<Result<(), String>, AdminError> {
     match outcome {
         Ok(_) => Ok(Ok(())),
         Err(error) if error.is_retriable() => Err(error.into()),
@@ -101,13 +101,13 @@ fn rejection<T>(outcome: Result<T, RegistryError>) -> Result<Result<(), String>,
 }
 
 impl Import<'_> {
-    async fn apply(&mut self, plan: &Plan<'_>) -> Result<(), Failure> {
+    async fn apply(&mut self, plan: &Plan<'_>) -> Result<(), AdminError> {
         for scope in &plan.unlocked {
             self.unlocked.insert(scope.clone());
             if let Err(reason) = rejection(self.set_mode(scope, Some(IMPORT)).await)? {
                 self.unlocked.remove(scope);
                 let scope = describe_scope(scope);
-                return Err(Failure::Rejected(shown(&format!(
+                return Err(AdminError::Rejected(shown(&format!(
                     "cannot put {scope} into IMPORT mode: {reason}"
                 ))));
             }
@@ -140,7 +140,7 @@ impl Import<'_> {
         Ok(())
     }
 
-    async fn import_versions(&mut self, plan: &Plan<'_>) -> Result<(), Failure> {
+    async fn import_versions(&mut self, plan: &Plan<'_>) -> Result<(), AdminError> {
         let highest = self.source.highest_ids();
         let (unused, mut pending): (BTreeMap<&str, i32>, BTreeMap<&str, i32>) = plan
             .last_ids
@@ -206,7 +206,7 @@ impl Import<'_> {
     }
 
     /// Raises a context's id counter, so that no new schema gets `id` or a lower one.
-    async fn reserve_id(&mut self, context: &str, id: i32) -> Result<(), Failure> {
+    async fn reserve_id(&mut self, context: &str, id: i32) -> Result<(), AdminError> {
         let placeholder = RegisteredSchema {
             subject: qualify(context, PLACEHOLDER_SUBJECT),
             version: 1,

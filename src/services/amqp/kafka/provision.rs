@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_admin_client::AdminError;
 use ottla_admin_client::configs::config_change;
 use ottla_admin_client::queues::create::{NewQueue, create_queue};
 use ottla_admin_client::queues::{BACKOFF, OFFSET_RESET, alter_group_configs, group_configs};
 use ottla_admin_client::queues::{dead_letters, describe_queue};
 use ottla_admin_client::topics::create_topic_if_missing;
 use ottla_base::namespace::qualify;
-use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, ClientError, RETRY_PAUSE};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::{DeleteGroupsRequest, ListGroupsRequest};
@@ -312,7 +312,7 @@ impl Caller {
         // If the group has outlived its topic, all of the new topic's messages are newer than it.
         let start = match describe_queue(client, group).await {
             Ok(_) if *is_durable && stored.is_some() && !is_changed => "earliest",
-            Ok(_) | Err(Failure::NoGroup(_)) => "latest",
+            Ok(_) | Err(AdminError::NoGroup(_)) => "latest",
             Err(failure) => return Err(failure.into()),
         };
         configs.insert(OFFSET_RESET.to_owned(), start.to_owned());

@@ -1,13 +1,13 @@
 //! The page for listing, adding and deleting ACLs.
 
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::cluster_status::BROKER_RESOURCE;
 use ottla_admin_client::impact;
 use ottla_admin_client::rules;
 use ottla_admin_client::rules::{creation, exact_filter};
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::extension::ENFORCE;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
@@ -139,7 +139,7 @@ fn delete_button(visit: &PageRequest, acl: &Acl) -> Markup {
 }
 
 /// Builds an ACL from the form fields, without trimming or normalizing its names.
-fn acl(visit: &PageRequest) -> Result<Acl, Failure> {
+fn acl(visit: &PageRequest) -> Result<Acl, AdminError> {
     let resource_type = visit.read("resource", |text| {
         value::find_word(ResourceType::ALL.iter().map(|it| (it.name(), *it)), text)
     })?;
@@ -218,7 +218,7 @@ pub(crate) async fn delete<'a>(visit: &'a PageRequest, client: &'a mut Client) -
             let deleted = result
                 .matching_acls
                 .first()
-                .ok_or_else(|| Failure::NotFound("This ACL does not exist.".to_owned()))?;
+                .ok_or_else(|| AdminError::NotFound("This ACL does not exist.".to_owned()))?;
             ClientError::check(
                 "deleting the ACL",
                 deleted.error_code,

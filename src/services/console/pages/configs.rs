@@ -1,12 +1,12 @@
 //! The pages that show the configs of a topic or broker, and the change of a topic's config.
 
 use maud::html;
+use ottla_admin_client::AdminError;
 use ottla_admin_client::cluster_status::BROKER_RESOURCE;
 use ottla_admin_client::configs::{config_change, suggest_topic_config};
 use ottla_admin_client::impact::{self, ConfigScope};
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value;
 use ottla_client::{Client, ClientError, TOPIC_RESOURCE};
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult as Entry,
@@ -92,7 +92,7 @@ pub(crate) async fn alter<'a>(visit: &'a PageRequest, client: &'a mut Client) ->
     if ottla_state::topic_config::find(&name).is_none()
         && let Some(similar) = suggest_topic_config(&name)
     {
-        return Err(Failure::Usage(format!(
+        return Err(AdminError::Usage(format!(
             "There is no topic config {name}. Did you mean {similar}?"
         )));
     }
@@ -110,12 +110,12 @@ pub(crate) async fn alter<'a>(visit: &'a PageRequest, client: &'a mut Client) ->
     Ok(confirmation.plan(async move {
         let outcome = match value {
             Ok(value) => apply(client, &topic, &name, value).await,
-            Err(why) => Err(Failure::Usage(why)),
+            Err(why) => Err(AdminError::Usage(why)),
         };
         let why = match outcome {
             Ok(notice) => return done(notice, next),
-            Err(Failure::Usage(why)) => why,
-            Err(Failure::Client(error)) if error.code() == Some(ErrorCode::INVALID_CONFIG) => {
+            Err(AdminError::Usage(why)) => why,
+            Err(AdminError::Client(error)) if error.code() == Some(ErrorCode::INVALID_CONFIG) => {
                 error.to_string()
             }
             Err(failure) => return Err(failure),
@@ -137,7 +137,7 @@ pub(crate) async fn alter<'a>(visit: &'a PageRequest, client: &'a mut Client) ->
                 actions,
                 body,
             }),
-            _ => Err(Failure::Usage(why)),
+            _ => Err(AdminError::Usage(why)),
         }
     }))
 }
@@ -148,7 +148,7 @@ async fn apply(
     topic: &str,
     name: &str,
     value: Option<String>,
-) -> Result<String, Failure> {
+) -> Result<String, AdminError> {
     let resource = AlterConfigsResource {
         resource_type: TOPIC_RESOURCE,
         resource_name: topic.into(),

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::group_description::{Assignment, Member, StreamsMember, describe_group};
 use ottla_admin_client::group_offsets::{Partition, committed};
 use ottla_admin_client::impact;
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::host::units::now_ms;
 use ottla_client::{Client, ClientError};
 use ottla_metrics::report::LagSample;
+use ottla_notation::units::now_ms;
 use ottla_protocol::messages::DeleteGroupsRequest;
 use ottla_state::metadata::names::OFFSETS_TOPIC;
 
@@ -167,7 +167,10 @@ fn member_name(member: &Member) -> &str {
 
 /// Fails with `NoGroup` if the offsets topic does not exist yet. The first coordinator lookup
 /// creates that topic, and viewing a page must not have side effects.
-pub(super) async fn check_creates_nothing(client: &mut Client, group: &str) -> Result<(), Failure> {
+pub(super) async fn check_creates_nothing(
+    client: &mut Client,
+    group: &str,
+) -> Result<(), AdminError> {
     let topics = client.metadata(Some(&[OFFSETS_TOPIC]), false).await?.topics;
     // The user may not be authorized to describe the offsets topic. If any group exists, the topic
     // exists too.
@@ -177,7 +180,7 @@ pub(super) async fn check_creates_nothing(client: &mut Client, group: &str) -> R
     if may_be_there {
         Ok(())
     } else {
-        Err(Failure::NoGroup(group.to_owned()))
+        Err(AdminError::NoGroup(group.to_owned()))
     }
 }
 

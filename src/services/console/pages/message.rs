@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use maud::html;
-use ottla_cli_common::connect::Failure;
+use ottla_admin_client::AdminError;
 use ottla_client::Client;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
@@ -26,7 +26,7 @@ async fn fetch_record(
     client: &mut Client,
     bytes_max: usize,
     decodes: bool,
-) -> Result<(MetadataResponseTopic, Message), Failure> {
+) -> Result<(MetadataResponseTopic, Message), AdminError> {
     let (name, topic) = requested_topic(visit, client).await?;
     let (partition, offset): (i32, i64) = (
         visit.required_number("partition")?,
@@ -46,12 +46,12 @@ async fn fetch_record(
         [(partition, offset.max(0)..offset.saturating_add(1).max(0))].into(),
     );
     let gone = || {
-        Failure::NotFound(format!(
+        AdminError::NotFound(format!(
             "Partition {partition} of topic {name} has no record at offset {offset}."
         ))
     };
     let message = match scan.run(client, &topic).await {
-        Err(Failure::Client(error)) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
+        Err(AdminError::Client(error)) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
             return Err(gone());
         }
         scan => scan?.messages.pop().ok_or_else(gone)?,
@@ -83,7 +83,7 @@ pub(crate) async fn download(visit: &PageRequest, client: &mut Client) -> PageRe
     let name = name_of(&topic);
     let value = it
         .value
-        .ok_or_else(|| Failure::NotFound("The value of this record is null.".to_owned()))?;
+        .ok_or_else(|| AdminError::NotFound("The value of this record is null.".to_owned()))?;
     // The topic exists, so its name is a valid topic name and is safe to put in an HTTP header.
     Ok(PageResponse::File {
         name: format!("{name}-{}-{}.bin", it.partition, it.offset),

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use maud::{Markup, html};
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::position::Position;
+use ottla_admin_client::AdminError;
 use ottla_client::Client;
+use ottla_notation::position::Position;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 
 use super::message_list::{message_table, search_form};
@@ -47,7 +47,7 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
     let (name, topic) = requested_topic(visit, client).await?;
     let found = match render_results(visit, client, &topic).await {
         // Keep the search form on the page, so that the user can correct the input.
-        Err(Failure::Usage(why)) => html! { p #problem .problem role="alert" { (why) } },
+        Err(AdminError::Usage(why)) => html! { p #problem .problem role="alert" { (why) } },
         found => found?,
     };
     if visit.has("tail") && visit.has("after") {
@@ -62,7 +62,7 @@ async fn render_results(
     visit: &PageRequest,
     client: &mut Client,
     topic: &MetadataResponseTopic,
-) -> Result<Markup, Failure> {
+) -> Result<Markup, AdminError> {
     let name = name_of(topic);
     let filter = Filter::new(
         visit.field("key"),
@@ -174,13 +174,13 @@ async fn bounds(
     visit: &PageRequest,
     client: &mut Client,
     topic: &MetadataResponseTopic,
-) -> Result<(Ranges, Vec<String>), Failure> {
+) -> Result<(Ranges, Vec<String>), AdminError> {
     let (chosen, mut topic) = (visit.number::<i32>("partition")?, topic.clone());
     topic
         .partitions
         .retain(|it| chosen.is_none_or(|chosen| chosen == it.partition_index));
     if topic.partitions.is_empty() {
-        return Err(Failure::NotFound(format!(
+        return Err(AdminError::NotFound(format!(
             "Topic {} has no such partition.",
             name_of(&topic)
         )));
@@ -208,7 +208,7 @@ async fn plan(
     topic: &MetadataResponseTopic,
     bounds: &Ranges,
     is_filtered: bool,
-) -> Result<Plan, Failure> {
+) -> Result<Plan, AdminError> {
     let (after, before) = (visit.read("after", cursor)?, visit.read("before", cursor)?);
     let (mode, cursor) = match visit.field("from").trim() {
         _ if visit.has("tail") => (Mode::Tail, after),

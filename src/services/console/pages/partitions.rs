@@ -1,13 +1,13 @@
 //! The page for leaderless and under-replicated partitions, and for reassignments.
 
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::health::{Health, Partition};
 use ottla_admin_client::impact;
 use ottla_admin_client::tenants::health_of_all;
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
 use ottla_config::lenient;
+use ottla_notation::value;
 use ottla_protocol::messages::AlterPartitionReassignmentsRequest;
 use ottla_protocol::messages::alter_partition_reassignments::{
     ReassignablePartition, ReassignableTopic,
@@ -101,7 +101,9 @@ pub(crate) async fn reassign<'a>(visit: &'a PageRequest, client: &'a mut Client)
     let notice = match &replicas {
         None => format!("The reassignment of partition {partition_index} of {topic} was canceled."),
         Some(none) if none.is_empty() => {
-            return Err(Failure::Usage("brokers: specify at least one".to_owned()));
+            return Err(AdminError::Usage(
+                "brokers: specify at least one".to_owned(),
+            ));
         }
         Some(brokers) => format!(
             "Reassigning partition {partition_index} of {topic} to broker {}.",

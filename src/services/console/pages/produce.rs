@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use maud::html;
+use ottla_admin_client::AdminError;
 use ottla_admin_client::impact;
 use ottla_admin_client::serdes::{Part, SchemaCache, TopicSubjects};
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::host::units::now_ms;
 use ottla_client::Client;
 use ottla_client::partitioner::Partitioner;
 use ottla_client::sender::Sender;
+use ottla_notation::units::now_ms;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_protocol::record::NewRecord;
@@ -102,7 +102,7 @@ async fn write_record(
     client: &Client,
     topic: MetadataResponseTopic,
     record: &NewRecord<'_>,
-) -> Result<String, Failure> {
+) -> Result<String, AdminError> {
     let mut partitioner = Partitioner::new(&topic, visit.number("partition")?)?;
     (0..rand::random_range(0..topic.partitions.len().max(1))).for_each(|_| partitioner.advance());
     let partition = partitioner.partition(record.key);

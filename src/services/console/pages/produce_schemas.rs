@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::registry::{self, RegistryError};
 use ottla_admin_client::serdes::{Encoder, Part, SchemaCache, SchemaChoice, TopicSubjects};
 use ottla_admin_client::topics::latest_topic_configs;
-use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
 use ottla_record_input::{FormRecord, encode_form};
 use ottla_state::schemas::names::qualify;
@@ -82,7 +82,7 @@ pub(super) async fn requested_encoder(
     cache: &SchemaCache,
     topic: &str,
     part: Part,
-) -> Result<Option<Encoder>, Failure> {
+) -> Result<Option<Encoder>, AdminError> {
     let name = part.name();
     let option =
         |what| Some(visit.field(&format!("{name}_{what}")).trim()).filter(|it| !it.is_empty());
@@ -91,7 +91,7 @@ pub(super) async fn requested_encoder(
     if format != SCHEMA_FORMAT {
         return match subject.or(message) {
             None => Ok(None),
-            Some(_) => Err(Failure::Usage(format!(
+            Some(_) => Err(AdminError::Usage(format!(
                 "{name}: select the format {SCHEMA_FORMAT}, or clear its schema options"
             ))),
         };
@@ -120,12 +120,12 @@ pub(super) async fn encode(
     value: (Option<Bytes>, Option<Encoder>),
     headers: &[(&str, Option<&[u8]>)],
     subjects: TopicSubjects,
-) -> Result<FormRecord, Failure> {
+) -> Result<FormRecord, AdminError> {
     let cost = |part: &(Option<Bytes>, Option<Encoder>)| match part {
         (Some(text), Some(encoder)) => encoder.encoding_bytes(text),
         _ => 0,
     };
-    let failed = |problem| Failure::Data {
+    let failed = |problem| AdminError::Data {
         what: "encoding the record".to_owned(),
         problem,
     };
@@ -140,5 +140,5 @@ pub(super) async fn encode(
         encode_form(key, value, &headers, subjects)
     });
     let encoded = encoding.await.map_err(|error| failed(error.to_string()))?;
-    encoded.map_err(|error| Failure::Usage(error.to_string()))
+    encoded.map_err(|error| AdminError::Usage(error.to_string()))
 }

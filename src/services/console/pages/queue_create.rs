@@ -1,13 +1,13 @@
 //! The form that creates a queue.
 
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::configs::{config_change, parse_value};
 use ottla_admin_client::impact;
 use ottla_admin_client::queues::BACKOFF;
 use ottla_admin_client::queues::create::{NewQueue, create_queue};
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value;
 use ottla_client::Client;
+use ottla_notation::value;
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
 use ottla_state::topic_config::Values;
 
@@ -36,7 +36,7 @@ pub(super) fn create_dialog(visit: &PageRequest) -> Markup {
     )
 }
 
-fn requested_queue(visit: &PageRequest) -> Result<NewQueue, Failure> {
+fn requested_queue(visit: &PageRequest) -> Result<NewQueue, AdminError> {
     let group = visit.read("group", value::group)?;
     let topic = visit.read("topic", |it| {
         value::topic(if it.is_empty() { &group } else { it })

@@ -1,6 +1,7 @@
 //! The pages that list the share groups and show one of them.
 
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::configs::humanize;
 use ottla_admin_client::queues::accounting::Accounting;
 use ottla_admin_client::queues::risks::{Risks, find_risks};
@@ -9,7 +10,6 @@ use ottla_admin_client::queues::{
     Queue, Totals, describe_queue, group_configs, problem, topics_of,
 };
 use ottla_admin_client::redrive::{Limits, Plan};
-use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
 use ottla_protocol::messages::admin::QueuePartition;
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
@@ -98,7 +98,7 @@ async fn describe_all(client: &mut Client, rows: &mut [Row], warnings: &mut Vec<
                 row.holds_retention = queue.partitions.iter().any(|it| it.holds_retention);
             }
             // The queue was deleted meanwhile.
-            Err(Failure::NoGroup(_)) => {}
+            Err(AdminError::NoGroup(_)) => {}
             Err(failure) => warnings.push(failure.to_string()),
         }
     }

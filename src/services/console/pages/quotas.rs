@@ -1,9 +1,9 @@
 //! The page for listing, setting and deleting client quotas.
 
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::impact;
 use ottla_admin_client::quotas::{alter, describe, quota, rate};
-use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
 use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
 use ottla_protocol::messages::describe_client_quotas::{EntityData, EntryData};
@@ -125,7 +125,7 @@ pub(crate) async fn set<'a>(visit: &'a PageRequest, client: &'a mut Client) -> P
     };
     let entity: Vec<EntityData> = KINDS.into_iter().filter_map(part).collect();
     if entity.is_empty() {
-        return Err(Failure::Usage(
+        return Err(AdminError::Usage(
             "Specify a user, a client id or an address.".to_owned(),
         ));
     }

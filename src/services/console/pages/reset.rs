@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::group_offsets::{
     Partition, active_members, commit, committed, non_empty_group,
 };
 use ottla_admin_client::impact;
 use ottla_admin_client::offset_reset::{Target, target_offsets};
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value;
 use ottla_client::Client;
 use ottla_config::lenient;
+use ottla_notation::value;
 
 use super::group::check_creates_nothing;
 use crate::confirmation::{Confirmation, PlanResult};
@@ -45,7 +45,11 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
     page("Reset offsets", body)
 }
 
-async fn preview(visit: &PageRequest, client: &mut Client, group: &str) -> Result<Markup, Failure> {
+async fn preview(
+    visit: &PageRequest,
+    client: &mut Client,
+    group: &str,
+) -> Result<Markup, AdminError> {
     let topics: Vec<String> = visit.read("topics", |text| {
         lenient::list(text).into_iter().map(value::topic).collect()
     })?;
@@ -59,7 +63,7 @@ async fn preview(visit: &PageRequest, client: &mut Client, group: &str) -> Resul
         (Some(position), None) => Target::To(position),
         (None, Some(records)) => Target::Shift(records),
         _ => {
-            return Err(Failure::Usage(
+            return Err(AdminError::Usage(
                 "Specify either a position or a number of records to shift by.".to_owned(),
             ));
         }
@@ -69,7 +73,7 @@ async fn preview(visit: &PageRequest, client: &mut Client, group: &str) -> Resul
     let before = committed(client, group).await?;
     let after = target_offsets(client, &topics, target, &before).await?;
     if after.is_empty() {
-        return Err(Failure::Usage(
+        return Err(AdminError::Usage(
             "The group has no matching offsets: specify the topics and a position.".to_owned(),
         ));
     }

@@ -2,10 +2,10 @@
 //! the forms that register a schema and delete a subject.
 
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::impact;
 use ottla_admin_client::registry::{self, Reference, RegisteredSchema, RegistryError, escape};
 use ottla_admin_client::schema_diff::pretty;
-use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_state::schemas::names::split;
@@ -179,10 +179,10 @@ pub(super) fn register_dialog(
     )
 }
 
-pub(super) fn requested_subject(visit: &PageRequest) -> Result<&str, Failure> {
+pub(super) fn requested_subject(visit: &PageRequest) -> Result<&str, AdminError> {
     // The name is not trimmed, because a subject may begin or end with a space.
     match visit.field("subject") {
-        "" => Err(Failure::Usage("subject: expected a name".to_owned())),
+        "" => Err(AdminError::Usage("subject: expected a name".to_owned())),
         name => Ok(name),
     }
 }
@@ -222,7 +222,7 @@ pub(crate) async fn delete<'a>(visit: &'a PageRequest, client: &'a mut Client) -
             status: 404,
             message,
             ..
-        }) => return Err(Failure::NotFound(message)),
+        }) => return Err(AdminError::NotFound(message)),
         Err(_) => "an unknown number of versions".to_owned(),
     };
     let effect = format!("soft-delete subject {subject} with {versions}");
@@ -255,7 +255,7 @@ pub(super) fn error_page(title: &str, error: RegistryError) -> PageResult {
     }
 }
 
-pub(super) fn failure(what: &str, error: RegistryError) -> Failure {
+pub(super) fn failure(what: &str, error: RegistryError) -> AdminError {
     let (status, message) = match error {
         RegistryError::Failed(failure) => return failure,
         RegistryError::Api {
@@ -264,14 +264,14 @@ pub(super) fn failure(what: &str, error: RegistryError) -> Failure {
     };
     let what = what.to_owned();
     match status {
-        403 => Failure::Client(ClientError::Refused {
+        403 => AdminError::Client(ClientError::Refused {
             what,
             code: ErrorCode::TOPIC_AUTHORIZATION_FAILED,
             message: Some(message),
         }),
-        404 => Failure::NotFound(message),
-        400..500 => Failure::Usage(message),
-        _ => Failure::Data {
+        404 => AdminError::NotFound(message),
+        400..500 => AdminError::Usage(message),
+        _ => AdminError::Data {
             what,
             problem: message,
         },

@@ -1,8 +1,8 @@
 //! The page for Iceberg tables.
 
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::tables::{self, TableStatus};
-use ottla_cli_common::connect::Failure;
 use ottla_client::Client;
 
 use crate::page_request::{PageRequest, PageResult, page};
@@ -23,7 +23,9 @@ const COLUMNS: [&str; 9] = [
 
 pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
     let mut all = match tables::list(client).await {
-        Err(Failure::Rejected(why)) => return page(TITLE, html! { p.empty { (with_code(&why)) } }),
+        Err(AdminError::Rejected(why)) => {
+            return page(TITLE, html! { p.empty { (with_code(&why)) } });
+        }
         all => all?,
     };
     if all.is_empty() {

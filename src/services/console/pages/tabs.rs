@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value;
+use ottla_admin_client::AdminError;
 use ottla_client::{Client, ClientError};
 use ottla_http_server::guard::Access;
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 
@@ -104,12 +104,12 @@ fn buttons(visit: &PageRequest, topic: &MetadataResponseTopic, current: Tab) -> 
 pub(super) async fn requested_topic(
     visit: &PageRequest,
     client: &mut Client,
-) -> Result<(String, MetadataResponseTopic), Failure> {
+) -> Result<(String, MetadataResponseTopic), AdminError> {
     let name = visit.read("topic", value::topic)?;
     let found = client.metadata(Some(&[&name]), false).await?.topics.pop();
     let found = found.filter(|topic| topic.error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     let mut topic =
-        found.ok_or_else(|| Failure::NotFound(format!("Topic {name} does not exist.")))?;
+        found.ok_or_else(|| AdminError::NotFound(format!("Topic {name} does not exist.")))?;
     ClientError::check(&format!("topic {name}"), topic.error_code, None)?;
     topic
         .partitions

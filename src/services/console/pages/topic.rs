@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use maud::html;
+use ottla_admin_client::AdminError;
 use ottla_admin_client::impact;
 use ottla_admin_client::topic_backup::{deletion_note, fetch_keep_deleted_ms, prepare_deletion};
 use ottla_admin_client::topics::{check_keeps_groups, delete_topics_by_id};
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
 use ottla_http_server::guard::Access;
+use ottla_notation::value;
 use ottla_protocol::messages::create_partitions::CreatePartitionsTopic;
 use ottla_protocol::messages::describe_log_dirs::DescribableLogDirTopic;
 use ottla_protocol::messages::metadata::MetadataResponsePartition;
@@ -223,7 +223,9 @@ pub(crate) async fn delete<'a>(visit: &'a PageRequest, client: &'a mut Client) -
     let name = visit.read("topic", value::topic)?;
     let mut impact = impact::of_topic_deletion(client, &[&name]).await;
     if impact.effects.is_empty() {
-        return Err(Failure::NotFound(format!("Topic {name} does not exist.")));
+        return Err(AdminError::NotFound(format!(
+            "Topic {name} does not exist."
+        )));
     }
     let backup = match fetch_keep_deleted_ms(client, &name).await {
         Some(ms) => deletion_note(&name, ms),

@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::activity::{self, TopicActivity, Traffic};
 use ottla_admin_client::cluster_status::topic_names;
 use ottla_admin_client::configs::{humanize, suggest_topic_config};
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
+use ottla_notation::value;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
@@ -364,11 +364,11 @@ fn parse_configs(text: &str) -> Result<Vec<(String, String)>, String> {
 }
 
 /// Returns the configs of the create form. A config may be set only once.
-fn requested_configs(visit: &PageRequest) -> Result<Vec<CreatableTopicConfig>, Failure> {
+fn requested_configs(visit: &PageRequest) -> Result<Vec<CreatableTopicConfig>, AdminError> {
     let mut typed = visit.read("configs", parse_configs)?;
     let retention = visit.field("retention").trim();
     if !retention.is_empty() {
-        let value = config_input::parse(RETENTION, retention).map_err(Failure::Usage)?;
+        let value = config_input::parse(RETENTION, retention).map_err(AdminError::Usage)?;
         typed.push((RETENTION.to_owned(), value));
     }
     if visit.has("compacted") {
@@ -378,7 +378,9 @@ fn requested_configs(visit: &PageRequest) -> Result<Vec<CreatableTopicConfig>, F
     typed.sort();
     if let Some(pair) = typed.windows(2).find(|pair| pair[0].0 == pair[1].0) {
         let name = &pair[0].0;
-        return Err(Failure::Usage(format!("{name} is set twice: remove one.")));
+        return Err(AdminError::Usage(format!(
+            "{name} is set twice: remove one."
+        )));
     }
     let config = |(name, value): (String, String)| CreatableTopicConfig {
         name: name.into(),

@@ -1,12 +1,12 @@
 //! The page for transactional ids and hanging transactions.
 
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::hanging::Scope;
 use ottla_admin_client::transactions::with_retries;
 use ottla_admin_client::{hanging, transactions};
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value;
 use ottla_client::Client;
+use ottla_notation::value;
 use ottla_protocol::messages::ListTransactionsRequest;
 
 use crate::page_request::{PageRequest, PageResult, page};
@@ -76,7 +76,7 @@ pub(crate) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult
     page("Transactions", body)
 }
 
-async fn hanging(visit: &PageRequest, client: &mut Client) -> Result<Markup, Failure> {
+async fn hanging(visit: &PageRequest, client: &mut Client) -> Result<Markup, AdminError> {
     let topic = visit.read("hanging", |text| {
         Some(text)
             .filter(|text| !text.is_empty())

@@ -1,11 +1,11 @@
 //! The page for managing users who authenticate with a password.
 
 use maud::{Markup, html};
+use ottla_admin_client::AdminError;
 use ottla_admin_client::impact;
 use ottla_admin_client::users::{delete_password, describe, mechanisms, set_password};
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value;
 use ottla_client::Client;
+use ottla_notation::value;
 
 use crate::confirmation::{Confirmation, PlanResult};
 use crate::dialog::dialog;
@@ -70,7 +70,7 @@ pub(crate) async fn set<'a>(visit: &'a PageRequest, client: &'a mut Client) -> P
 
     Ok(confirmation.plan(async move {
         if password.is_empty() {
-            return Err(Failure::Usage("password: must not be empty".to_owned()));
+            return Err(AdminError::Usage("password: must not be empty".to_owned()));
         }
         set_password(client, &name, password).await?;
         done(

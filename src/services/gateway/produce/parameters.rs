@@ -173,7 +173,7 @@ fn input_options(request: &Request, format: Format) -> ApiResult<Options> {
         _ => Err("expected gateway or cli".to_owned()),
     };
     let columns = request.target.all("columns").flat_map(|it| it.split(','));
-    let columns: Result<_, _> = columns.map(ottla_cli_common::value::name).collect();
+    let columns: Result<_, _> = columns.map(ottla_notation::value::name).collect();
     let declared = || options::encoding(charset(request, format)?).ok();
     Ok(Options {
         frontend: Frontend::Gateway,

@@ -2,7 +2,7 @@
 
 use ottla_admin_client::links::{FailoverOptions, LinkStatus, MirrorState, Outcome, Patterns};
 use ottla_base::ids::ProducerId;
-use ottla_cli_common::times::format_span;
+use ottla_notation::times::format_span;
 use ottla_state::links::{Failover, Link, LinkChange, Mirror, MirrorPhase, SchemaSync};
 use ottla_state::metadata::Record;
 

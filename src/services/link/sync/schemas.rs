@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use bytes::Bytes;
+use ottla_admin_client::AdminError;
 use ottla_admin_client::http_registry::HttpRegistry;
 use ottla_admin_client::registry::{
     RegisteredSchema, Registry, RegistryError, call, escape, if_found, settings_path,
@@ -14,7 +15,6 @@ use ottla_admin_client::schema_import::catalog::{
 use ottla_admin_client::schema_import::plan::{IMPORT, Plan};
 use ottla_admin_client::schema_import::{apply, download};
 use ottla_base::namespace::tenant_of;
-use ottla_cli_common::connect::Failure;
 use ottla_net::BoxFuture;
 use ottla_server::schemas::RegistryRequest;
 use ottla_state::links::{Link, SchemaSync};
@@ -67,13 +67,13 @@ impl Registry for Local<'_> {
 }
 
 impl apply::Observer for Local<'_> {
-    fn next_step(&mut self) -> Result<(), Failure> {
+    fn next_step(&mut self) -> Result<(), AdminError> {
         self.0
             .context
             .controller
             .leads()
             .then_some(())
-            .ok_or(Failure::Stopped)
+            .ok_or(AdminError::Stopped)
     }
 
     fn warn(&mut self, message: &str) {

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use ottla_cli_common::connect::{Connect, Failure};
-use ottla_cli_common::value;
 use ottla_client::{Connection, Endpoint};
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::wire::Request;
 use serde_json::json;

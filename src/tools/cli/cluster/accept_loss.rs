@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::counted;
 use ottla_broker::directory::fork::discard_history;
 use ottla_cli_common::connect::{self, Connect, Failure, Format, finish};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::value;
 use ottla_client::{Client, ClientError};
+use ottla_notation::value;
 use ottla_protocol::messages::OttlaAcceptLossRequest;
 use ottla_protocol::messages::admin::WaitingPartition;
 use serde_json::json;

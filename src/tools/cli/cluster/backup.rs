@@ -4,10 +4,10 @@ use ottla_admin_client::backups::{BackupCatalog, keep_deleted_text};
 use ottla_admin_client::storage_operation::{ALL_SCOPES, StorageOperation};
 use ottla_admin_client::storage_status::restorable_text;
 use ottla_cli_common::connect::{Connect, Failure, Format};
-use ottla_cli_common::host::units::now_ms;
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::times::format_time;
-use ottla_cli_common::value;
+use ottla_notation::times::format_time;
+use ottla_notation::units::now_ms;
+use ottla_notation::value;
 use serde_json::json;
 
 use super::operation_output::{

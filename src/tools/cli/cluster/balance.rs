@@ -3,7 +3,8 @@
 use ottla_admin_client::balance::call_balancer;
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::value::{self, shown};
+use ottla_notation::value;
+use ottla_notation::value::shown;
 use ottla_protocol::messages::{OttlaBalanceRequest, OttlaBalanceResponse};
 use serde_json::{Value, json};
 

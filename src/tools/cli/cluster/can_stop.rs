@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use ottla_admin_client::stop_check::{Verdict, check_stop};
 use ottla_cli_common::connect::{Connect, Failure, seconds};
+use ottla_cli_common::notice;
 use ottla_cli_common::output::print_text;
-use ottla_cli_common::{notice, value};
 use ottla_client::Client;
+use ottla_notation::value;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::stop_lock::{self, LockHolder};
@@ -146,5 +147,5 @@ pub(crate) async fn attempt(
     if !matches!(verdict, Ok(Verdict::Admitted)) {
         lock.release(client).await?;
     }
-    verdict
+    Ok(verdict?)
 }

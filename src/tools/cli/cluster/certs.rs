@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use ottla_cli_common::connect::{DEFAULT_PORT, Failure};
 use ottla_cli_common::output::print_text;
-use ottla_cli_common::value;
-use ottla_cli_common::value::shell_quote;
 use ottla_config::{HostPort, lenient};
+use ottla_notation::value;
+use ottla_notation::value::shell_quote;
 use ottla_security::tls::server_name;
 
 use crate::certificates::{CA_DAYS, CertificateDirectory, DAYS, LOCAL_HOSTS};

@@ -2,12 +2,12 @@
 
 use clap::ArgGroup;
 use ottla_admin_client::backups::{BackupCatalog, describe_topics};
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::storage_operation::{ALL_SCOPES, OperationReport, StorageOperation};
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::output::print_json;
-use ottla_cli_common::value;
 use ottla_client::Client;
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use serde_json::json;
 

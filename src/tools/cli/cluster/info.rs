@@ -4,7 +4,7 @@ use ottla_admin_client::cluster_status::describe;
 use ottla_admin_client::cluster_version::fetch_cluster_versions;
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::value::shown;
+use ottla_notation::value::shown;
 use serde_json::json;
 
 /// Show the cluster's id, version, controller and brokers.

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use ottla_admin_client::cluster_status::describe;
-use ottla_admin_client::consent::Consent;
 use ottla_cli_common::connect::{Connect, Failure};
-use ottla_cli_common::value;
+use ottla_cli_common::consent::Consent;
 use ottla_client::{Client, ClientError};
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::UnregisterBrokerRequest;
 use tokio::time::sleep;

@@ -6,9 +6,10 @@ use ottla_admin_client::cluster_status::{add_storage, fetch_detailed_health};
 use ottla_admin_client::health::{Health, Partition, Reassignment};
 use ottla_admin_client::queues::survey::add_queue_warnings;
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_table, print_text, stream};
-use ottla_cli_common::{notice, value};
 use ottla_client::Client;
+use ottla_notation::value;
 use ottla_state::metadata::names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use tokio::time::sleep;
 

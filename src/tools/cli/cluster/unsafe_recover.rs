@@ -4,15 +4,16 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::counted;
 use ottla_base::ids::BrokerId;
 use ottla_broker::unsafe_recover::{NamedPartition, RecoveryPlan, recover_without};
 use ottla_cli_common::connect::{Connect, Failure, Format, finish};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::{connect, notice, value};
+use ottla_cli_common::{connect, notice};
 use ottla_client::{Client, ClientError};
+use ottla_notation::value;
 use ottla_protocol::messages::OttlaDeclareBrokerLostRequest;
 use ottla_protocol::messages::admin::EndangeredPartition;
 use ottla_state::metadata::loss_preview::LossOutcome;

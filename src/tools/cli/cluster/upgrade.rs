@@ -2,8 +2,8 @@
 
 use ottla_admin_client::broker_probe::fetch_newest_versions;
 use ottla_admin_client::cluster_version::{ClusterVersions, fetch_cluster_versions};
-use ottla_admin_client::consent::Consent;
 use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::output::print_text;
 use ottla_protocol::extension::LEVEL_FEATURE;
 use ottla_protocol::messages::UpdateFeaturesRequest;

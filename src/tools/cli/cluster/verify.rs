@@ -1,11 +1,11 @@
 //! `ottla cluster verify`.
 
 use ottla_admin_client::backups::describe_topics;
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::storage_operation::{ALL_SCOPES, StorageOperation};
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::output::print_json;
-use ottla_cli_common::value;
+use ottla_notation::value;
 
 use super::operation_output::{
     check_problems, print_progress, print_results, uncovered_line, uncovered_topic,

@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use ottla_cli_common::exit::Exit;
+use ottla_cli_common::notice;
 use ottla_cli_common::output::print_text;
-use ottla_cli_common::{notice, value};
+use ottla_notation::value;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 

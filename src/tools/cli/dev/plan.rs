@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use ottla_cli_common::connect::DEFAULT_PORT;
 use ottla_cli_common::notice;
-use ottla_cli_common::value::shell_quote;
+use ottla_notation::value::shell_quote;
 
 use super::error::DevError;
 use super::http_ports::HttpPorts;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ottla_cli_common::connect::{self, Failure};
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::output::print_text;
-use ottla_cli_common::value;
+use ottla_notation::value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 

@@ -9,10 +9,10 @@ use std::{fs, io};
 use ottla_broker::identity;
 use ottla_broker::identity::{FORMAT_VERSION, Identity, IdentityError, LastRun, RunState};
 use ottla_cli_common::host::volume::Volume;
-use ottla_cli_common::value::shell_quote;
 use ottla_config::Config;
 use ottla_log::disk::Disk;
 use ottla_log::disk::mmap::{MmapDisk, MmapOptions};
+use ottla_notation::value::shell_quote;
 use rustix::fs::{Access, AtFlags, CWD};
 use rustix::io::Errno;
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use ottla_cli_common::host::probe;
 use ottla_cli_common::host::probe::{Bounds, Speed, SyncLatencies};
-use ottla_cli_common::host::units::in_units;
 use ottla_cli_common::host::volume::Volume;
-use ottla_cli_common::value::shell_quote;
 use ottla_config::Config;
 use ottla_log::disk::Space;
 use ottla_log::space_for_batches;
+use ottla_notation::units::in_units;
+use ottla_notation::value::shell_quote;
 
 use super::finding::{Check, Finding, Observation};
 

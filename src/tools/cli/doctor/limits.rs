@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ottla_cli_common::host::units::in_units;
 use ottla_config::Config;
+use ottla_notation::units::in_units;
 use rustix::process::{Resource, getrlimit};
 
 use super::cluster::Cluster;

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::join_all;
-use ottla_cli_common::value::shell_quote;
 use ottla_config::{Config, HostPort};
 use ottla_net::{Network as _, TokioNetwork};
+use ottla_notation::value::shell_quote;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 

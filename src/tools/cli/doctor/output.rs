@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use ottla_cli_common::value::shown;
+use ottla_notation::value::shown;
 use serde_json::{Value, json};
 
 use super::finding::{Finding, Severity};

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_base::clock::{Clock, SystemClock};
-use ottla_cli_common::host::units::now_ms;
-use ottla_cli_common::value::shell_quote;
 use ottla_config::{Audit, CertificateFiles, Config, Secret};
 use ottla_net::{Network, TokioNetwork};
+use ottla_notation::units::now_ms;
+use ottla_notation::value::shell_quote;
 use ottla_security::{Security, tls};
 
 use super::finding::{Check, Finding, Observation};

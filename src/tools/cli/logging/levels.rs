@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use ottla_base::sync::Mutex;
-use ottla_cli_common::suggest::closest;
 use ottla_client_commands::broker::ROOT_LOGGER;
+use ottla_notation::suggest::closest;
 use ottla_server::Loggers;
 use tracing_subscriber::EnvFilter;
 

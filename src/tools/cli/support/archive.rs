@@ -5,8 +5,8 @@ use std::io;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use ottla_cli_common::host::units::{in_units, now_ms};
-use ottla_cli_common::value::shown;
+use ottla_notation::units::{in_units, now_ms};
+use ottla_notation::value::shown;
 use serde_json::Value;
 
 use super::redact::Redactor;

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use ottla_base::ids::Timestamp;
 use ottla_cli_common::connect::{Connect, Failure};
-use ottla_cli_common::host::units::now_ms;
 use ottla_cli_common::output::print_text;
-use ottla_cli_common::value;
 use ottla_client::Client;
+use ottla_notation::units::now_ms;
+use ottla_notation::value;
 use ottla_security::audit::rfc_3339;
 
 use super::archive::Archive;

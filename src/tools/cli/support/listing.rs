@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use ottla_base::ids::Timestamp;
-use ottla_cli_common::value::shown;
+use ottla_notation::value::shown;
 use ottla_security::audit::rfc_3339;
 
 const FILES_MAX: usize = 100_000;

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ottla_base::ids::Timestamp;
-use ottla_cli_common::host::units::now_ms;
 use ottla_cli_common::host::volume::Volume;
+use ottla_notation::units::now_ms;
 use ottla_security::audit::rfc_3339;
 
 use crate::host::LocalBroker;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use ottla_admin_client::outcome::{Outcome, check};
 use ottla_admin_client::rules;
-use ottla_admin_client::rules::{ALL, Resources};
+use ottla_admin_client::rules::ALL;
+use ottla_cli_common::acl_flags::Resources;
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::notice;
+use ottla_cli_common::outcome::{Outcome, check};
 use ottla_protocol::messages::CreateAclsRequest;
 use ottla_state::access::{Acl, Operation, Pattern, Permission, ResourceType};
 
@@ -129,5 +130,5 @@ pub(super) async fn run(args: &Args, permission: Permission) -> Result<(), Failu
              repeat this command with --group GROUP"
         );
     }
-    rules::print(&acls, args.format)
+    ottla_cli_common::reports::print_acls(&acls, args.format)
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::{abbreviated, counted};
 use ottla_admin_client::rules;
-use ottla_admin_client::rules::Resources;
+use ottla_cli_common::acl_flags::Resources;
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
 use ottla_client::ClientError;
 use ottla_protocol::messages::DeleteAclsRequest;
 use ottla_state::access::{Acl, Operation, Pattern, Permission};
@@ -118,7 +118,7 @@ impl Filter {
 pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
     let mut acls = rules::fetch(&mut args.connect.client().await?).await?;
     acls.retain(|acl| args.filter.matches(acl, false));
-    rules::print(&acls, args.format)
+    ottla_cli_common::reports::print_acls(&acls, args.format)
 }
 
 pub(super) async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
@@ -166,5 +166,5 @@ pub(super) async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
             }
         }
     }
-    rules::print(&acls, args.format)
+    ottla_cli_common::reports::print_acls(&acls, args.format)
 }

@@ -6,8 +6,8 @@ use clap::Subcommand;
 use ottla_base::printable::shown;
 use ottla_cli_common::connect::{Failure, Format, finish};
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::value;
 use ottla_client::Client;
+use ottla_notation::value;
 use serde_json::json;
 
 use super::requests::{self, Change, Target, brokers_cell, id_list};

@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 
 use ottla_admin_client::configs::config_change;
-use ottla_admin_client::outcome::{Outcome, check};
 use ottla_cli_common::connect::{Connect, Failure, config};
-use ottla_cli_common::{notice, value};
+use ottla_cli_common::notice;
+use ottla_cli_common::outcome::{Outcome, check};
 use ottla_client::{Client, ClientError};
 use ottla_config::lenient;
+use ottla_notation::value;
 use ottla_protocol::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult,
 };

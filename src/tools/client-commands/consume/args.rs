@@ -1,10 +1,12 @@
 //! The arguments of `ottla consume`.
 
-use ottla_admin_client::http_registry::{self, RegistryLogin};
+use ottla_admin_client::http_registry;
 use ottla_admin_client::record_filter::RecordFilter;
 use ottla_cli_common::connect::{Connect, Failure};
-use ottla_cli_common::position::Position;
-use ottla_cli_common::{notice, value};
+use ottla_cli_common::notice;
+use ottla_cli_common::registry_login::RegistryLogin;
+use ottla_notation::position::Position;
+use ottla_notation::value;
 use reqwest::Url;
 
 use super::selection::Selection;
@@ -118,7 +120,7 @@ impl Args {
 
     pub(super) fn record_filter(&self) -> Result<RecordFilter, Failure> {
         let (key, text) = (self.match_key.as_deref(), self.grep.as_deref());
-        RecordFilter::new(key, text, self.filter.as_deref())
+        Ok(RecordFilter::new(key, text, self.filter.as_deref())?)
     }
 
     pub(super) fn start(&self) -> Position {

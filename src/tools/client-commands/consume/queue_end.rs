@@ -5,8 +5,8 @@
 use ottla_admin_client::queues::{describe_queue, group_configs};
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::notice;
-use ottla_cli_common::value::{shell_quote, shown};
 use ottla_client::{Client, ClientError, ShareConsumer};
+use ottla_notation::value::{shell_quote, shown};
 use ottla_protocol::api::ApiKey;
 use tokio::time::Instant;
 

@@ -8,10 +8,10 @@ use ottla_admin_client::record_filter::RecordFilter;
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::notice;
 use ottla_cli_common::output::stream::ignore_closed;
-use ottla_cli_common::position::Position;
-use ottla_cli_common::value::shown;
 use ottla_client::reader::{FetchError, FetchOptions, FetchedBatch, PartitionReader, fetch};
 use ottla_client::{Client, ClientError, OffsetSpec, RETRY_PAUSE, Retry};
+use ottla_notation::position::Position;
+use ottla_notation::value::shown;
 use tokio::time::{Duration, Instant, sleep};
 
 use super::args::Args;

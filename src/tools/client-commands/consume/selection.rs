@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli_common::value;
 use ottla_config::lenient;
+use ottla_notation::value;
 use regex::Regex;
 
 pub(super) enum Selection {

@@ -6,8 +6,8 @@ use std::str::FromStr;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_admin_client::serdes::Part;
-use ottla_cli_common::escape::escape;
 use ottla_config::lenient;
+use ottla_notation::escape::escape;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::record::Record;
 

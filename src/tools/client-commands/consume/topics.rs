@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use ottla_admin_client::cluster_status::topic_names;
 use ottla_admin_client::group_offsets::Partition;
-use ottla_cli_common::position::Position;
 use ottla_client::reader::FetchPosition;
 use ottla_client::{Client, ClientError};
+use ottla_notation::position::Position;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 

@@ -1,14 +1,14 @@
 //! `ottla group delete`.
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::group_offsets::active_members;
 use ottla_admin_client::impact;
-use ottla_admin_client::outcome::{Outcome, check};
 use ottla_admin_client::queues::describe_queue;
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
+use ottla_cli_common::outcome::{Outcome, check};
 use ottla_cli_common::output::print_json;
-use ottla_cli_common::value;
 use ottla_client::Client;
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use serde_json::json;

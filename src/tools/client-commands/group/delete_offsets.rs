@@ -1,14 +1,15 @@
 //! `ottla group delete-offsets`.
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::group_description::{Assignment, Member};
 use ottla_admin_client::group_offsets::committed;
 use ottla_admin_client::impact;
-use ottla_admin_client::outcome::{Outcome, check};
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
+use ottla_cli_common::notice;
+use ottla_cli_common::outcome::{Outcome, check};
 use ottla_cli_common::output::print_json;
-use ottla_cli_common::{notice, value};
 use ottla_client::{Client, ClientError};
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::OffsetDeleteRequest;
 use ottla_protocol::messages::offset_delete::{

@@ -6,7 +6,7 @@ use ottla_admin_client::group_description::Group;
 use ottla_admin_client::group_offsets::{COLUMNS, Partition, PartitionProgress, fetch_progress};
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::value;
+use ottla_notation::value;
 use ottla_protocol::consumer_protocol::CONSUMER;
 use serde_json::{Value, json};
 
@@ -114,7 +114,7 @@ fn print(name: &str, group: &Group, standings: &GroupProgress) -> Result<(), Fai
     print_text(
         &lines
             .iter()
-            .map(|(key, value)| format!("{key:<11}  {}\n", ottla_cli_common::value::shown(value)))
+            .map(|(key, value)| format!("{key:<11}  {}\n", ottla_notation::value::shown(value)))
             .collect::<String>(),
     )?;
     if !group.members.is_empty() {

@@ -3,7 +3,7 @@
 use ottla_admin_client::group_offsets::committed;
 use ottla_cli_common::connect::{Connect, Failure};
 use ottla_cli_common::output::{json_text, print_product};
-use ottla_cli_common::value;
+use ottla_notation::value;
 use serde_json::json;
 
 use super::lookup::find_group;

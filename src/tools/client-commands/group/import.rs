@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::group_offsets::{Partition, committed};
 use ottla_cli_common::connect::{Connect, Failure, Format};
-use ottla_cli_common::value;
+use ottla_cli_common::consent::Consent;
 use ottla_config::lenient;
+use ottla_notation::value;
 use serde::Deserialize;
 
 use super::reset::{apply_or_show, check_can_commit};

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use ottla_admin_client::group_offsets::{COLUMNS, Partition, PartitionProgress, fetch_progress};
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_table};
-use ottla_cli_common::{notice, value};
+use ottla_notation::value;
 use serde_json::json;
 
 use super::lookup::find_group;

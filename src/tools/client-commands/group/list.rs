@@ -1,9 +1,9 @@
 //! `ottla group list`.
 
-use ottla_admin_client::groups::groups_with_warning;
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_table};
-use ottla_cli_common::value;
+use ottla_cli_common::reports::groups_with_warning;
+use ottla_notation::value;
 use ottla_protocol::messages::list_groups::ListedGroup;
 use ottla_protocol::value::Text;
 use serde_json::json;

@@ -1,5 +1,6 @@
 //! Looks up the group that a command names.
 
+use ottla_admin_client::AdminError;
 use ottla_admin_client::group_description::{Group, describe_group};
 use ottla_admin_client::queues::describe_queue;
 use ottla_base::printable::shown;
@@ -9,7 +10,7 @@ use ottla_client::Client;
 /// Describes a group. The group APIs report a queue as missing, so that case gets its own error.
 pub(super) async fn find_group(client: &mut Client, name: &str) -> Result<Group, Failure> {
     let described = describe_group(client, name).await;
-    if matches!(described, Err(Failure::NoGroup(_)))
+    if matches!(described, Err(AdminError::NoGroup(_)))
         && Box::pin(describe_queue(client, name)).await.is_ok()
     {
         return Err(Failure::NotFound(format!(
@@ -17,5 +18,5 @@ pub(super) async fn find_group(client: &mut Client, name: &str) -> Result<Group,
             shown(name)
         )));
     }
-    described
+    Ok(described?)
 }

@@ -3,7 +3,7 @@
 use ottla_admin_client::group_description::{Assignment, Kind, Member};
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::value;
+use ottla_notation::value;
 use serde_json::{Value, json};
 
 use super::lookup::find_group;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::group_offsets::{
     Partition, active_members, commit, committed, non_empty_group,
 };
@@ -11,11 +10,12 @@ use ottla_admin_client::impact;
 use ottla_admin_client::offset_reset::{Target, target_offsets};
 use ottla_admin_client::queues::describe_queue;
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::position::Position;
-use ottla_cli_common::suggest::closest;
-use ottla_cli_common::value;
 use ottla_client::Client;
+use ottla_notation::position::Position;
+use ottla_notation::suggest::closest;
+use ottla_notation::value;
 use serde_json::json;
 
 /// Reset a group's committed offsets.

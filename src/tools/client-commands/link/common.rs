@@ -12,9 +12,10 @@ use ottla_cli_common::exit::Exit;
 use ottla_cli_common::login::Login;
 use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::value::{self, shown};
 use ottla_client::{Client, RemoteCluster};
 use ottla_config::lenient;
+use ottla_notation::value;
+use ottla_notation::value::shown;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -77,15 +78,13 @@ impl Target {
         action: Action,
         dry_run: bool,
     ) -> Result<Outcome, Failure> {
-        links::change(
-            client,
-            &LinkRequest {
-                link: self.link.clone(),
-                action,
-                dry_run,
-            },
-        )
-        .await
+        let link = self.link.clone();
+        let request = LinkRequest {
+            link,
+            action,
+            dry_run,
+        };
+        Ok(links::change(client, &request).await?)
     }
 
     pub(super) async fn status(&self, client: &mut Client) -> Result<LinkStatus, Failure> {

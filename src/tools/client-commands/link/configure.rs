@@ -1,11 +1,11 @@
 //! `ottla link create`, `alter`, `pause` and `resume`.
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::counted;
 use ottla_admin_client::links::{Action, Settings};
 use ottla_cli_common::connect::Failure;
-use ottla_cli_common::{quantity, value};
+use ottla_cli_common::consent::Consent;
 use ottla_config::lenient;
+use ottla_notation::{quantity, value};
 
 use super::common::{Target, pattern};
 

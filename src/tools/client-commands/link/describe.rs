@@ -4,9 +4,9 @@ use ottla_admin_client::impact::counted;
 use ottla_admin_client::links::{self, LinkStatus, Progress};
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::quantity::format_size;
-use ottla_cli_common::times::format_span;
-use ottla_cli_common::value::shown;
+use ottla_notation::quantity::format_size;
+use ottla_notation::times::format_span;
+use ottla_notation::value::shown;
 use serde_json::{Value, json};
 
 use super::common::Target;

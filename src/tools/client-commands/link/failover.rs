@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::counted;
 use ottla_admin_client::links::{Action, FailoverOptions, Outcome};
 use ottla_cli_common::connect::{Failure, Format};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::times::format_span;
-use ottla_cli_common::value::{self, shown};
+use ottla_notation::times::format_span;
+use ottla_notation::value;
+use ottla_notation::value::shown;
 use ottla_state::links::FailoverPlan;
 use serde_json::json;
 

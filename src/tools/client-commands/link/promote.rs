@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::counted;
 use ottla_admin_client::links::topics::{FENCE_WARNING, fence_of};
 use ottla_admin_client::links::{Action, LinkStatus, Outcome, PromoteOptions};
 use ottla_cli_common::connect::Failure;
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::notice;
-use ottla_cli_common::value::shown;
 use ottla_client::{Client, ClientError};
+use ottla_notation::value::shown;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateAclsRequest;
 use ottla_protocol::messages::create_acls::AclCreation;

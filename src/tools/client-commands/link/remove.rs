@@ -1,11 +1,11 @@
 //! `ottla link resync`, `release` and `delete`.
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::links::{Action, Outcome, counted_offsets};
 use ottla_admin_client::tenants;
 use ottla_base::namespace::DEFAULT_TENANT;
 use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value;
+use ottla_cli_common::consent::Consent;
+use ottla_notation::value;
 
 use super::common::{Target, pattern, selection};
 

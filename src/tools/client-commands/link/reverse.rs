@@ -7,12 +7,12 @@ mod unmirrored;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::counted;
 use ottla_admin_client::links::{Action, LinkStatus, MirrorState};
 use ottla_admin_client::tenants;
 use ottla_base::namespace::DEFAULT_TENANT;
 use ottla_cli_common::connect::Failure;
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::notice;
 pub(super) use rollback::RollbackOptions;
 

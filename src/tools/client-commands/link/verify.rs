@@ -13,8 +13,8 @@ use ottla_admin_client::links::{
 use ottla_admin_client::tenants;
 use ottla_cli_common::connect::{Failure, Format};
 use ottla_cli_common::output::{print_json, print_table};
-use ottla_cli_common::value::shown;
 use ottla_client::{Client, OffsetSpec, RETRY_PAUSE};
+use ottla_notation::value::shown;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use serde_json::json;

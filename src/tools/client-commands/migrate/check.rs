@@ -14,12 +14,13 @@ mod topics;
 use std::time::Duration;
 
 use findings::{Check, Findings};
-use ottla_admin_client::http_registry::{self, RegistryLogin};
+use ottla_admin_client::http_registry;
 use ottla_cli_common::connect::{self, Failure, Format};
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::login::Login;
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::{quantity, value};
+use ottla_cli_common::registry_login::RegistryLogin;
+use ottla_notation::quantity;
 use reqwest::Url;
 
 use super::inventory::Inventory;
@@ -54,7 +55,7 @@ pub struct Args {
     #[arg(
         long,
         value_name = "CHECK,...",
-        value_parser = value::keyword::<Check>(),
+        value_parser = ottla_cli_common::arguments::keyword::<Check>(),
         value_delimiter = ',',
         hide_possible_values = true
     )]

@@ -1,7 +1,7 @@
 //! `ottla partition cancel`.
 
-use ottla_admin_client::outcome::check;
 use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::outcome::check;
 use ottla_cli_common::output::{print_table, print_text};
 
 use super::layout::{Partitions, alter_reassignments, list_reassignments};

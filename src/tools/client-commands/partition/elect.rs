@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ottla_admin_client::outcome::{Outcome, check};
 use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::outcome::{Outcome, check};
 use ottla_cli_common::output::print_text;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::error_code::ErrorCode;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin_client::cluster_status::{fetch_health, of_metadata};
 use ottla_admin_client::health::{Broker, Partition};
-use ottla_admin_client::outcome::Outcome;
 use ottla_cli_common::connect::Failure;
+use ottla_cli_common::outcome::Outcome;
 use ottla_client::{Client, ClientError};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::alter_partition_reassignments::{

@@ -1,10 +1,10 @@
 //! `ottla partition move-leader`.
 
-use ottla_admin_client::outcome::check;
 use ottla_cli_common::connect::{Connect, Failure};
+use ottla_cli_common::outcome::check;
 use ottla_cli_common::output::print_text;
-use ottla_cli_common::value;
 use ottla_client::{Client, RETRY_PAUSE};
+use ottla_notation::value;
 use tokio::time::{Duration, Instant, sleep};
 
 use super::elect::elect_preferred;

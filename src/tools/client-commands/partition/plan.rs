@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value::{self, shell_quote};
 use ottla_config::lenient;
+use ottla_notation::value;
+use ottla_notation::value::shell_quote;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

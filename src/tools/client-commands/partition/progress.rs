@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_cli_common::connect::Failure;
-use ottla_cli_common::host::units::in_units;
 use ottla_client::{Client, ClientError};
+use ottla_notation::units::in_units;
 use ottla_protocol::messages::DescribeLogDirsRequest;
 use ottla_protocol::messages::describe_log_dirs::DescribableLogDirTopic;
 use tokio::time::{Instant, sleep};

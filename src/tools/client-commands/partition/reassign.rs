@@ -5,12 +5,13 @@ use std::path::PathBuf;
 
 use clap::ArgGroup;
 use ottla_admin_client::balance::call_balancer;
-use ottla_admin_client::outcome::check;
 use ottla_cli_common::connect::{Connect, Failure, Format};
-use ottla_cli_common::host::units::in_units;
+use ottla_cli_common::notice;
+use ottla_cli_common::outcome::check;
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::{notice, value};
 use ottla_client::Client;
+use ottla_notation::units::in_units;
+use ottla_notation::value;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::messages::OttlaBalanceRequest;
 use ottla_protocol::value::Text;

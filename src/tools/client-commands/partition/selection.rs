@@ -3,8 +3,8 @@
 use std::fmt;
 
 use ottla_admin_client::impact::counted;
-use ottla_cli_common::value;
 use ottla_config::lenient;
+use ottla_notation::value;
 
 /// One partition of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

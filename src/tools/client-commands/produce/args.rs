@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ottla_cli_common::connect::{Connect, Format, seconds, setting};
-use ottla_cli_common::value::acks;
-use ottla_cli_common::{quantity, value};
 use ottla_config::lenient;
+use ottla_notation::value::acks;
+use ottla_notation::{quantity, value};
 use ottla_protocol::compression::Compression;
 
 use super::encoding::SchemaArgs;

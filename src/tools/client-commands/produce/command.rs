@@ -3,16 +3,16 @@
 use std::io::{self, BufWriter};
 
 use bytes::Bytes;
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::serdes::{Encoding, Part};
 use ottla_cli_common::connect::{self, Failure, Format};
-use ottla_cli_common::escape::unescape;
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::exit::Exit;
 use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_table};
 use ottla_client::Client;
 use ottla_client::partitioner::Partitioner;
 use ottla_client::sender::Sender;
+use ottla_notation::escape::unescape;
 use ottla_protocol::compression::Compression;
 use ottla_record_input::Converter;
 use serde_json::json;

@@ -1,7 +1,7 @@
 //! Explains an ACL denial in terms of the topic.
 
 use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value::shell_quote;
+use ottla_notation::value::shell_quote;
 use ottla_protocol::error_code::ErrorCode;
 
 /// Who writes to which topic.

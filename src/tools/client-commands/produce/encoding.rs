@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use ottla_admin_client::http_registry::{self, RegistryLogin};
+use ottla_admin_client::http_registry;
 use ottla_admin_client::registry::Registry;
 use ottla_admin_client::registry_command::Retrying;
 use ottla_admin_client::serdes::{Part, SchemaCache, SchemaChoice, TopicSubjects};
 use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value;
+use ottla_cli_common::registry_login::RegistryLogin;
 use ottla_client::Client;
+use ottla_notation::value;
 use ottla_record_input::Converter;
 use reqwest::Url;
 

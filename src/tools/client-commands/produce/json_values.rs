@@ -3,8 +3,8 @@
 
 use std::io::{self, Read};
 
-use ottla_cli_common::value::shown;
 use ottla_config::lenient;
+use ottla_notation::value::shown;
 use ottla_record_input::decoded::{DecodingReader, LINE_MAX_BYTES};
 use ottla_record_input::json::{common_mistake, problem};
 use serde::Deserialize;

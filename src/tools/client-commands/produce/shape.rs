@@ -2,8 +2,8 @@
 
 use encoding_rs::Encoding;
 use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value;
 use ottla_config::lenient::unquoted;
+use ottla_notation::value;
 use ottla_record_input::options::{Options, encoding, json_encoding, separator};
 use ottla_schema::JsonEncoding;
 use ottla_schema::text::{DateFormat, TextOptions};

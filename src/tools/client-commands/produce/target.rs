@@ -3,9 +3,9 @@
 use ottla_admin_client::cluster_status::topic_names;
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::notice;
-use ottla_cli_common::suggest::closest;
 use ottla_client::Client;
 use ottla_client::partitioner::Partitioner;
+use ottla_notation::suggest::closest;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 

@@ -1,14 +1,15 @@
 //! `ottla queue config`.
 
 use ottla_admin_client::configs::config_change;
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact;
 use ottla_admin_client::queues::dead_letters::find_problem;
 use ottla_admin_client::queues::{alter_group_configs, group_configs, validate_group_configs};
 use ottla_cli_common::connect::{Connect, Failure, Format, config};
+use ottla_cli_common::consent::Consent;
+use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_table};
-use ottla_cli_common::{notice, value};
 use ottla_client::Client;
+use ottla_notation::value;
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
 use serde_json::{Map, json};
 

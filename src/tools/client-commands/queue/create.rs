@@ -1,16 +1,18 @@
 //! `ottla queue create`.
 
+use ottla_admin_client::AdminError;
 use ottla_admin_client::configs::config_change;
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact;
 use ottla_admin_client::queues::create::{CreatedQueue, NewQueue, create_queue, validate_queue};
 use ottla_admin_client::queues::risks::{Risk, find_risks};
 use ottla_admin_client::queues::{BACKOFF, describe_queue, quoted};
 use ottla_base::printable::shown;
 use ottla_cli_common::connect::{Connect, Failure, Format, config};
+use ottla_cli_common::consent::Consent;
+use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::{notice, value};
 use ottla_client::Client;
+use ottla_notation::value;
 use ottla_state::group_config::DEAD_LETTER_TOPIC;
 use ottla_state::group_config::JMS_CONFIGS;
 use ottla_state::topic_config::Values;
@@ -125,7 +127,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     };
     // Only an existing queue has anything to lose.
     if !changes.is_empty()
-        && let Err(Failure::NoGroup(_)) = describe_queue(&mut client, &new.group).await
+        && let Err(AdminError::NoGroup(_)) = describe_queue(&mut client, &new.group).await
     {
         changes.clear();
     }

@@ -2,7 +2,7 @@
 
 use std::slice;
 
-use ottla_admin_client::groups::groups_with_warning;
+use ottla_admin_client::AdminError;
 use ottla_admin_client::queues::accounting::Accounting;
 use ottla_admin_client::queues::risks::{Risk, Risks, find_risks};
 use ottla_admin_client::queues::survey::retention_warning;
@@ -11,8 +11,10 @@ use ottla_admin_client::queues::{
 };
 use ottla_base::printable::shown;
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::{notice, value};
+use ottla_cli_common::reports::groups_with_warning;
+use ottla_notation::value;
 use ottla_protocol::messages::admin::QueuePartition;
 use ottla_state::groups::share::SHARE;
 use serde_json::{Map, Value, json};
@@ -138,9 +140,9 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
     for group in groups {
         match describe_queue(&mut client, &group.group_id).await {
             Ok(queue) => queues.push(queue),
-            Err(Failure::NoGroup(_)) => {}
+            Err(AdminError::NoGroup(_)) => {}
             Err(failure) if failure.is_unauthorized() => notice!("ottla: {failure}"),
-            Err(failure) => return Err(failure),
+            Err(error) => return Err(error.into()),
         }
     }
     if args.format == Format::Json {

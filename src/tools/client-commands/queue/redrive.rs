@@ -2,13 +2,14 @@
 
 use std::num::NonZeroU32;
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::redrive::{Limits, Plan};
 use ottla_base::printable::shown;
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
+use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::{notice, value};
 use ottla_client::Client;
+use ottla_notation::value;
 use serde_json::json;
 
 /// Send a queue's dead letters back to the partitions that they came from.

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin_client::consent::Consent;
+use ottla_admin_client::AdminError;
 use ottla_admin_client::group_offsets::{Partition, non_empty_group};
 use ottla_admin_client::impact;
 use ottla_admin_client::offset_reset::{Target, target_offsets};
 use ottla_admin_client::queues::{check_queue_name, describe_queue, reset_queue};
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::position::Position;
-use ottla_cli_common::value;
 use ottla_client::Client;
+use ottla_notation::position::Position;
+use ottla_notation::value;
 use serde_json::json;
 
 /// Set the offsets from which a queue delivers records.
@@ -66,7 +67,7 @@ async fn reset(args: &PurgeArgs, to: Position, may_create: bool) -> Result<(), F
     let consent = args.consent.with_apply(args.apply);
     let mut client = consent.connect(&args.connect).await?;
     let partitions = match describe_queue(&mut client, &args.group).await {
-        Err(Failure::NoGroup(_)) if may_create && !args.topics.is_empty() => {
+        Err(AdminError::NoGroup(_)) if may_create && !args.topics.is_empty() => {
             if args.apply || args.consent.dry_run {
                 check_queue_name(&mut client, &args.group).await?;
             }

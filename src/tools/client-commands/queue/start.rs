@@ -1,11 +1,12 @@
 //! Explains where a share group starts in a topic.
 
+use ottla_admin_client::AdminError;
 pub(super) use ottla_admin_client::queues::OFFSET_RESET;
 use ottla_admin_client::queues::{describe_queue, group_configs};
 use ottla_cli_common::connect::Failure;
-use ottla_cli_common::position::Position;
-use ottla_cli_common::value::{shell_quote, shown};
 use ottla_client::Client;
+use ottla_notation::position::Position;
+use ottla_notation::value::{shell_quote, shown};
 
 /// Returns the command that delivers all records of a topic.
 pub(super) fn reset_command(group: &str, topic: &str) -> String {
@@ -22,8 +23,8 @@ pub(super) async fn skips_by_default(
 ) -> Result<bool, Failure> {
     match describe_queue(client, group).await {
         Ok(queue) if queue.partitions.iter().any(|it| &*it.topic == topic) => return Ok(false),
-        Ok(_) | Err(Failure::NoGroup(_)) => {}
-        Err(error) => return Err(error),
+        Ok(_) | Err(AdminError::NoGroup(_)) => {}
+        Err(error) => return Err(error.into()),
     }
     let configs = group_configs(client, group).await?;
     let is_default = |(value, is_set): &(String, bool)| value == "latest" && !is_set;

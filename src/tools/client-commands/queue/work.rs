@@ -11,8 +11,9 @@ use std::slice;
 use std::time::Duration;
 
 use ottla_cli_common::connect::{Connect, Failure};
-use ottla_cli_common::{notice, value};
+use ottla_cli_common::notice;
 use ottla_client::{Acknowledge, AcquiredRecord, ShareConsumer};
+use ottla_notation::value;
 use rustix::fs::{Access, access};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::time::sleep;

@@ -1,12 +1,13 @@
 //! What the `ottla schema` commands share: the connection, value parsers and output.
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::registry::RegisteredSchema;
 use ottla_admin_client::registry_command::Retrying;
 use ottla_cli_common::connect::{Connect, Failure};
-use ottla_cli_common::value::{self, shown};
+use ottla_cli_common::consent::Consent;
 use ottla_client::Client;
 use ottla_config::lenient;
+use ottla_notation::value;
+use ottla_notation::value::shown;
 use serde_json::{Value, json};
 
 pub(super) const LATEST: &str = "latest";

@@ -4,8 +4,8 @@ use ottla_admin_client::registry::call;
 use ottla_admin_client::registry::{if_found, settings_path};
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_table};
-use ottla_cli_common::value;
 use ottla_config::COMPATIBILITY_LEVELS;
+use ottla_notation::value;
 use serde_json::{Map, Value, json};
 
 use super::common;

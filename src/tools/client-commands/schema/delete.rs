@@ -1,10 +1,10 @@
 //! `ottla schema delete`.
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::{self, Impact, counted};
 use ottla_admin_client::registry::if_found;
 use ottla_admin_client::registry::{self, Registry, RegistryError, call, escape};
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::output::print_json;
 use ottla_client::Client;
 use serde_json::{Value, json};

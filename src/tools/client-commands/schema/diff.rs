@@ -6,7 +6,7 @@ use ottla_admin_client::registry::{self, RegisteredSchema, Registry, call, escap
 use ottla_admin_client::schema_diff::{diff, pretty, unified};
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::value::shown;
+use ottla_notation::value::shown;
 use ottla_schema::{Schema, Strictness};
 use serde_json::{Value, json};
 

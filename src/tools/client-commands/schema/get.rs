@@ -6,7 +6,7 @@ use ottla_admin_client::registry::{self, RegisteredSchema, call, escape};
 use ottla_admin_client::schema_diff::pretty;
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{json_text, print_product};
-use ottla_cli_common::value;
+use ottla_notation::value;
 use serde_json::json;
 
 use super::common::{self, LATEST, printable};

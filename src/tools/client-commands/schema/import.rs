@@ -4,18 +4,21 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use ottla_admin_client::consent::Consent;
-use ottla_admin_client::http_registry::{self, RegistryLogin};
+use ottla_admin_client::AdminError;
+use ottla_admin_client::http_registry;
 use ottla_admin_client::impact::counted;
 use ottla_admin_client::schema_import::apply::{self, Changes};
 use ottla_admin_client::schema_import::catalog::{Catalog, Problem, context_scope, describe_scope};
 use ottla_admin_client::schema_import::download;
 use ottla_admin_client::schema_import::plan::Plan;
 use ottla_cli_common::connect::{self, Brokers, Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::login::Login;
 use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_table};
-use ottla_cli_common::value::{self, shown};
+use ottla_cli_common::registry_login::RegistryLogin;
+use ottla_notation::value;
+use ottla_notation::value::shown;
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::record::Record;
 use reqwest::Url;
@@ -167,10 +170,10 @@ struct Terminal {
 }
 
 impl apply::Observer for Terminal {
-    fn next_step(&mut self) -> Result<(), Failure> {
+    fn next_step(&mut self) -> Result<(), AdminError> {
         self.progress.advance(1);
         if self.stop.is_requested() {
-            Err(Failure::Stopped)
+            Err(AdminError::Stopped)
         } else {
             Ok(())
         }

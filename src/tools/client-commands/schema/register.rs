@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use ottla_admin_client::registry::{Reference, RegisteredSchema, RegistryError, call, escape};
 use ottla_cli_common::connect::{Connect, Failure, Format, setting};
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::value::{self, shown};
 use ottla_config::lenient;
+use ottla_notation::value;
+use ottla_notation::value::shown;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use ottla_admin_client::consent::Consent;
+use ottla_admin_client::AdminError;
 use ottla_admin_client::tables::{self, Expired, TableAction, TableState, TableStatus};
 use ottla_cli_common::connect::{Failure, Format};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::position::Position;
-use ottla_cli_common::times::format_time;
-use ottla_cli_common::value::shown;
 use ottla_client::Client;
+use ottla_notation::position::Position;
+use ottla_notation::times::format_time;
+use ottla_notation::value::shown;
 use ottla_protocol::messages::OttlaTableRequest;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -119,8 +120,8 @@ pub(super) async fn drop(args: &Args) -> Result<(), Failure> {
     loop {
         let status = match tables::describe(&mut client, table).await {
             Ok(status) if status.state == TableState::Dropping => status,
-            Ok(_) | Err(Failure::NotFound(_)) => break,
-            Err(failure) => return Err(failure),
+            Ok(_) | Err(AdminError::NotFound(_)) => break,
+            Err(error) => return Err(error.into()),
         };
         if Instant::now() >= deadline {
             let why = status

@@ -4,11 +4,11 @@ use std::fmt::Write as _;
 
 use ottla_admin_client::tables::{self, TableStatus};
 use ottla_cli_common::connect::{Failure, Format};
-use ottla_cli_common::host::units::in_units;
 use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_table, print_text};
-use ottla_cli_common::times::{format_span, format_time};
-use ottla_cli_common::value::shown;
+use ottla_notation::times::{format_span, format_time};
+use ottla_notation::units::in_units;
+use ottla_notation::value::shown;
 use serde_json::json;
 
 use super::target::{Output, Target};

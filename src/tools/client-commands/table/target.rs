@@ -1,7 +1,7 @@
 //! The arguments that the commands share.
 
 use ottla_cli_common::connect::{Connect, Format};
-use ottla_cli_common::value;
+use ottla_notation::value;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Output {

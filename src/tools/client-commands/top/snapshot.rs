@@ -5,9 +5,9 @@ use ottla_admin_client::activity::{
 };
 use ottla_admin_client::amqp::{self, AmqpClients};
 use ottla_cli_common::connect::Failure;
-use ottla_cli_common::host::units::now_ms;
-use ottla_cli_common::times::format_time;
 use ottla_client::Client;
+use ottla_notation::times::format_time;
+use ottla_notation::units::now_ms;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::messages::amqp::AmqpLink;
 use ottla_state::metadata::names::is_internal;

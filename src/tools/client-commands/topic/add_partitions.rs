@@ -1,9 +1,9 @@
 //! `ottla topic add-partitions`.
 
-use ottla_admin_client::outcome::{Outcome, check};
 use ottla_admin_client::topics::check_keeps_groups;
 use ottla_cli_common::connect::{Connect, Failure};
-use ottla_cli_common::value;
+use ottla_cli_common::outcome::{Outcome, check};
+use ottla_notation::value;
 use ottla_protocol::messages::CreatePartitionsRequest;
 use ottla_protocol::messages::create_partitions::CreatePartitionsTopic;
 

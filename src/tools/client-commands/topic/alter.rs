@@ -1,12 +1,12 @@
 //! `ottla topic alter`.
 
 use ottla_admin_client::configs::{APPEND, SET, SUBTRACT, config_change};
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact::{self, ConfigScope};
-use ottla_admin_client::outcome::{Outcome, check};
 use ottla_cli_common::connect::{Connect, Failure, config};
-use ottla_cli_common::value;
+use ottla_cli_common::consent::Consent;
+use ottla_cli_common::outcome::{Outcome, check};
 use ottla_client::{Client, TOPIC_RESOURCE};
+use ottla_notation::value;
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 

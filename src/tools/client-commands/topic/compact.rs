@@ -1,12 +1,13 @@
 //! `ottla topic compact`.
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact;
-use ottla_admin_client::outcome::{Outcome, check};
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
+use ottla_cli_common::notice;
+use ottla_cli_common::outcome::{Outcome, check};
 use ottla_cli_common::output::print_json;
-use ottla_cli_common::{notice, value};
 use ottla_client::Client;
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::OttlaCompactTopicRequest;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;

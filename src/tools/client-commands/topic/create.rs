@@ -1,10 +1,11 @@
 //! `ottla topic create`.
 
-use ottla_admin_client::outcome::{Outcome, check};
-use ottla_cli_common::config_value::parse_value;
 use ottla_cli_common::connect::{Connect, Failure, Format, config, unconverted_config};
+use ottla_cli_common::notice;
+use ottla_cli_common::outcome::{Outcome, check};
 use ottla_cli_common::output::{print_json, print_table};
-use ottla_cli_common::{notice, value};
+use ottla_notation::config_value::parse_value;
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics::{

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 
 use ottla_admin_client::cluster_status::BROKER_RESOURCE;
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact;
-use ottla_admin_client::outcome::{Outcome, check};
 use ottla_admin_client::topic_backup::prepare_deletion;
 use ottla_admin_client::topics::{check_keeps_groups, delete_topics_by_id};
 use ottla_base::printable::shown;
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
+use ottla_cli_common::notice;
+use ottla_cli_common::outcome::{Outcome, check};
 use ottla_cli_common::output::print_json;
-use ottla_cli_common::{notice, value};
 use ottla_client::Client;
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::delete_topics::DeletableTopicResult;

@@ -4,7 +4,6 @@ use std::cmp::Ordering;
 
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_table};
-use ottla_cli_common::value;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use serde_json::{Value, json};
 
@@ -24,7 +23,7 @@ pub struct Args {
     #[arg(short, long)]
     internal: bool,
     /// The column to sort by. Figures are sorted in descending order; rate is bytes in and out.
-    #[arg(long, value_name = "COLUMN", default_value = "name", value_parser = value::keyword::<SortKey>())]
+    #[arg(long, value_name = "COLUMN", default_value = "name", value_parser = ottla_cli_common::arguments::keyword::<SortKey>())]
     sort: SortKey,
     /// The output format.
     #[arg(long, value_enum, default_value_t)]

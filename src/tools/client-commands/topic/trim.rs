@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::impact;
-use ottla_admin_client::outcome::{Outcome, check};
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
+use ottla_cli_common::outcome::{Outcome, check};
 use ottla_cli_common::output::{print_json, print_table};
-use ottla_cli_common::position::Position;
-use ottla_cli_common::value;
 use ottla_client::{Client, group_by_leader};
+use ottla_notation::position::Position;
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::DeleteRecordsRequest;
 use ottla_protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};

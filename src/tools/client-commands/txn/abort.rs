@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use ottla_admin_client::consent::Consent;
 use ottla_admin_client::hanging;
 use ottla_admin_client::hanging::{HangingTransaction, Scope};
 use ottla_admin_client::impact::counted;
 use ottla_admin_client::transactions::{check, with_retries};
 use ottla_cli_common::connect::{Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
+use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::{notice, value};
 use ottla_client::{Client, ClientError, TransactionCoordinator, group_by_leader};
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::WriteTxnMarkersRequest;
 use ottla_protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -148,7 +149,8 @@ async fn abort_hanging(client: &mut Client, topic: &str, args: &Args) -> Result<
         Format::Table if of == 0 => {
             print_text("Nothing to abort: no matching hanging transaction.\n")?
         }
-        Format::Table => print_text("Aborted:\n").and_then(|()| hanging::print(&aborted))?,
+        Format::Table => print_text("Aborted:\n")
+            .and_then(|()| ottla_cli_common::reports::print_hanging(&aborted))?,
     }
     if aborted.len() == of {
         Ok(())

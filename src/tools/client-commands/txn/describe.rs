@@ -3,8 +3,8 @@
 use ottla_admin_client::transactions::{TransactionDescription, in_seconds};
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::value;
 use ottla_client::TransactionCoordinator;
+use ottla_notation::value;
 use serde_json::json;
 
 /// Show the producer, state, age, timeout and partitions of transactional ids.
@@ -73,6 +73,6 @@ fn text(known: &TransactionDescription) -> String {
     }
     lines
         .iter()
-        .map(|(key, value)| format!("{key:<11}  {}\n", ottla_cli_common::value::shown(value)))
+        .map(|(key, value)| format!("{key:<11}  {}\n", ottla_notation::value::shown(value)))
         .collect()
 }

@@ -5,7 +5,7 @@ use ottla_admin_client::transactions::{TransactionDescription, with_retries};
 use ottla_admin_client::{hanging, transactions};
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::output::{print_json, print_table};
-use ottla_cli_common::value;
+use ottla_notation::value;
 use ottla_protocol::messages::ListTransactionsRequest;
 use ottla_state::transactions::State;
 use serde_json::json;
@@ -50,7 +50,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             Format::Json => print_json(
                 &json!({ "hanging": found.iter().map(HangingTransaction::json).collect::<Vec<_>>() }),
             ),
-            Format::Table => hanging::print(&found),
+            Format::Table => ottla_cli_common::reports::print_hanging(&found),
         };
     }
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use ottla_admin_client::serdes::Encoder;
 use ottla_cli_common::connect::Failure;
-use ottla_cli_common::host::units::now_ms;
 use ottla_client::OffsetSpec;
 use ottla_client::partitioner::Partitioner;
 use ottla_client::sender::Sender;
+use ottla_notation::units::now_ms;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::record::NewRecord;
 use ottla_schema::Input;

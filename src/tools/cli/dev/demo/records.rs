@@ -1,6 +1,6 @@
 //! Generates the records of the demo. Each function takes a sequence number and a timestamp.
 
-use ottla_cli_common::times::format_time;
+use ottla_notation::times::format_time;
 use rand::{random, random_range, random_ratio};
 use serde_json::{Value, json};
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use ottla_admin_client::AdminError;
 use ottla_admin_client::queues::create::{NewQueue, create_queue};
 use ottla_admin_client::queues::group_configs;
 use ottla_admin_client::registry::{self, RegisteredSchema, RegistryError};
 use ottla_admin_client::serdes::{Encoder, SchemaCache, SchemaChoice};
-use ottla_cli_common::connect::Failure;
 use ottla_client::{Client, ClientError, Retry};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::CreateTopicsRequest;
@@ -33,7 +33,7 @@ pub async fn set_up(target: &DemoTarget) -> Result<Encoder, RegistryError> {
 }
 
 async fn try_set_up(target: &DemoTarget) -> Result<Encoder, RegistryError> {
-    let mut client = target.client().await?;
+    let mut client = target.client().await.map_err(AdminError::from)?;
     create_topics(&mut client).await?;
     Box::pin(set_up_queue(&mut client)).await?;
     set_quota(&mut client).await?;
@@ -52,7 +52,7 @@ async fn try_set_up(target: &DemoTarget) -> Result<Encoder, RegistryError> {
     cache.encoder(&mut client, choice, None).await
 }
 
-async fn create_topics(client: &mut Client) -> Result<(), Failure> {
+async fn create_topics(client: &mut Client) -> Result<(), AdminError> {
     let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
         name: (*name).into(),
         value: Some((*value).into()),
@@ -84,7 +84,7 @@ async fn create_topics(client: &mut Client) -> Result<(), Failure> {
 }
 
 /// Creates the queue. It keeps the configs that the user may have changed in an earlier run.
-async fn set_up_queue(client: &mut Client) -> Result<(), Failure> {
+async fn set_up_queue(client: &mut Client) -> Result<(), AdminError> {
     let current = group_configs(client, catalog::QUEUE).await?;
     let missing = catalog::QUEUE_CONFIGS
         .iter()
@@ -101,7 +101,7 @@ async fn set_up_queue(client: &mut Client) -> Result<(), Failure> {
 }
 
 /// Sets an example quota. It applies to a client id that the demo does not use.
-async fn set_quota(client: &mut Client) -> Result<(), Failure> {
+async fn set_quota(client: &mut Client) -> Result<(), AdminError> {
     let entry = AlterClientQuotasEntry {
         entity: vec![EntityData {
             entity_type: "client-id".into(),

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use ottla_cli_common::connect::{DEFAULT_TIMEOUT, Failure};
+use ottla_cli_common::connect::DEFAULT_TIMEOUT;
 use ottla_cli_common::login::Login;
-use ottla_client::{Client, Credentials};
+use ottla_client::{Client, ClientError, Credentials};
 
 /// The cluster that the demo runs on.
 pub struct DemoTarget {
@@ -28,7 +28,7 @@ impl DemoTarget {
         })
     }
 
-    pub(super) async fn client(&self) -> Result<Client, Failure> {
-        Ok(Client::connect(&self.bootstrap, self.credentials.clone(), DEFAULT_TIMEOUT).await?)
+    pub(super) async fn client(&self) -> Result<Client, ClientError> {
+        Client::connect(&self.bootstrap, self.credentials.clone(), DEFAULT_TIMEOUT).await
     }
 }

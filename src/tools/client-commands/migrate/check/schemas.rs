@@ -3,7 +3,7 @@
 use ottla_admin_client::impact::counted;
 use ottla_admin_client::registry::Registry;
 use ottla_cli_common::connect::Failure;
-use ottla_cli_common::host::units::in_units;
+use ottla_notation::units::in_units;
 use ottla_state::schemas::REGISTRY_BYTES_MAX;
 
 use super::findings::{Check, Findings};

@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use ottla_cli_common::host::units::in_units;
-use ottla_cli_common::times::format_span;
+use ottla_notation::times::format_span;
+use ottla_notation::units::in_units;
 
 use super::findings::{Check, Findings};
 use crate::migrate::inventory::Inventory;

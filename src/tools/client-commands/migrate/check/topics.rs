@@ -1,7 +1,7 @@
 //! Checks the topics' sizes, replication and configs.
 
 use ottla_admin_client::impact::counted;
-use ottla_cli_common::host::units::in_units;
+use ottla_notation::units::in_units;
 use ottla_protocol::batch::BATCH_BYTES_MAX;
 use ottla_state::metadata::{PARTITIONS_MAX, PARTITIONS_PER_REQUEST_MAX, REPLICAS_PER_BROKER_MAX};
 use ottla_state::topic_config::{self, tiering};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 
 use ottla_cli_common::connect::Failure;
-use ottla_cli_common::value;
+use ottla_notation::value;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::record::Record;
 use ottla_record_input::decoded::{DecodingReader, strip_line_ending};

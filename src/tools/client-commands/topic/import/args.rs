@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use ottla_admin_client::consent::Consent;
 use ottla_cli_common::connect::{Connect, Format, config};
-use ottla_cli_common::value;
+use ottla_cli_common::consent::Consent;
+use ottla_notation::value;
 
 /// Import topics with their records, configs and group offsets from an export.
 ///

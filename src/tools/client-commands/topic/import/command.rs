@@ -8,11 +8,11 @@ use indicatif::HumanDuration;
 use ottla_admin_client::impact;
 use ottla_admin_client::serdes::{Part, RecordParts, TopicSubjects};
 use ottla_cli_common::connect::{Failure, Format};
-use ottla_cli_common::host::units::now_ms;
 use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_table};
 use ottla_client::Client;
 use ottla_client::sender::Sender;
+use ottla_notation::units::now_ms;
 use serde_json::{Value, json};
 
 use super::args::Args;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_admin_client::group_offsets::{active_members, commit_with_metadata, committed};
 use ottla_cli_common::connect::Failure;
 use ottla_cli_common::notice;
-use ottla_cli_common::value::shown;
 use ottla_client::Client;
+use ottla_notation::value::shown;
 
 use super::contents::{SelectedTopics, TopicContents};
 use crate::topic::retry::retry_step;
@@ -19,8 +19,10 @@ pub(super) async fn check(client: &mut Client, chosen: &SelectedTopics) -> Resul
         .map(|group| &group.name)
         .collect();
     for name in names {
-        if let Some(members) =
-            retry_step(client, async |client| active_members(client, name).await).await?
+        if let Some(members) = retry_step(client, async |client| {
+            Ok(active_members(client, name).await?)
+        })
+        .await?
         {
             let problem = format!(
                 "cannot set the offsets of an active group: stop {members}, or pass --no-groups"
@@ -70,7 +72,7 @@ pub(super) async fn commit(
             if offsets.is_empty() {
                 Ok(())
             } else {
-                commit_with_metadata(client, &group.name, &offsets).await
+                Ok(commit_with_metadata(client, &group.name, &offsets).await?)
             }
         })
         .await?;

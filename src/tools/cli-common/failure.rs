@@ -2,22 +2,15 @@
 
 use std::io;
 
+use ottla_admin_client::AdminError;
+use ottla_admin_client::registry::RegistryError;
 use ottla_base::printable::shown;
 use ottla_client::ClientError;
 use ottla_client::reader::{FetchError, UnreadableRecords};
-use ottla_protocol::error_code::ErrorCode;
 
 use crate::exit::Exit;
 
 const STDOUT: &str = "standard output";
-
-/// The error codes that indicate an ACL denial.
-const AUTHORIZATION_ERRORS: [ErrorCode; 4] = [
-    ErrorCode::TOPIC_AUTHORIZATION_FAILED,
-    ErrorCode::GROUP_AUTHORIZATION_FAILED,
-    ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
-    ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-];
 
 /// The error of a failed subcommand.
 #[derive(Debug, thiserror::Error)]
@@ -78,19 +71,36 @@ pub enum Failure {
     },
 }
 
+impl From<RegistryError> for Failure {
+    fn from(error: RegistryError) -> Self {
+        AdminError::from(error).into()
+    }
+}
+
+impl From<AdminError> for Failure {
+    fn from(error: AdminError) -> Self {
+        match error {
+            AdminError::Client(error) => Self::Client(error),
+            AdminError::Data { what, problem } => Self::Data { what, problem },
+            AdminError::NoGroup(group) => Self::NoGroup(group),
+            AdminError::NotFound(why) => Self::NotFound(why),
+            AdminError::Usage(why) => Self::Usage(why),
+            AdminError::Rejected(why) => Self::Rejected(why),
+            AdminError::Unavailable(why) => Self::Unavailable(why),
+            AdminError::Stopped => Self::Stopped,
+        }
+    }
+}
+
 impl From<UnreadableRecords> for Failure {
-    fn from(UnreadableRecords { position, problem }: UnreadableRecords) -> Self {
-        let what = format!(
-            "partition {} of topic {}",
-            position.partition, position.topic
-        );
-        Self::Data { what, problem }
+    fn from(records: UnreadableRecords) -> Self {
+        AdminError::from(records).into()
     }
 }
 
 impl From<Box<FetchError>> for Failure {
     fn from(failed: Box<FetchError>) -> Self {
-        failed.corruption().map_or(failed.error.into(), Self::from)
+        AdminError::from(failed).into()
     }
 }
 
@@ -105,15 +115,8 @@ impl Failure {
                 source,
             } if source.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
             Self::Client(error) if error.is_unreachable() => Exit::Unreachable,
-            Self::Client(ClientError::NoPartition { .. })
-            | Self::NoGroup(_)
-            | Self::NotFound(_) => Exit::NotFound,
-            Self::Client(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
-                Exit::NotFound
-            }
-            Self::Client(error) if error.code() == Some(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND) => {
-                Exit::NotFound
-            }
+            Self::Client(error) if error.is_not_found() => Exit::NotFound,
+            Self::NoGroup(_) | Self::NotFound(_) => Exit::NotFound,
             Self::Unavailable(_) => Exit::Unreachable,
             Self::Usage(_) => Exit::Usage,
             Self::Client(_)
@@ -129,7 +132,7 @@ impl Failure {
 
     /// Returns whether the request was denied by ACLs.
     pub fn is_unauthorized(&self) -> bool {
-        matches!(self, Self::Client(error) if error.code().is_some_and(|code| AUTHORIZATION_ERRORS.contains(&code)))
+        matches!(self, Self::Client(error) if error.is_unauthorized())
     }
 
     /// Wraps an error from writing a command's product, such as an export, to standard output.

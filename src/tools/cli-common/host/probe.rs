@@ -10,8 +10,8 @@ use std::{io, thread};
 use ottla_base::platform::{self, create_unnamed_file};
 use rand::Rng as _;
 
-use super::units::in_units;
 use super::volume::Volume;
+use ottla_notation::units::in_units;
 
 /// The size of a small write, and the alignment of direct reads.
 const PAGE_BYTES: usize = 4096;

@@ -10,14 +10,15 @@ use ottla_base::printable::{shown, shown_lines};
 use ottla_client::{Client, ClientError};
 use ottla_config::lenient;
 
+pub use crate::arguments::Format;
 use crate::bootstrap::{Bootstrap, BrokersParser};
 pub use crate::bootstrap::{Brokers, DEFAULT_PORT, brokers};
 use crate::exit::Exit;
 pub use crate::failure::Failure;
 use crate::login::{Login, Profile, ProfileName, Profiles};
+use crate::notice;
 use crate::source::{self, BROKERS, PASSWORD, Source};
-pub use crate::value::Format;
-use crate::{config_value, notice, quantity};
+use ottla_notation::{config_value, quantity};
 
 /// The default time to wait for a broker's response.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);

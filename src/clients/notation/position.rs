@@ -9,9 +9,9 @@ use ottla_client::{Client, ClientError, OffsetSpec};
 use ottla_config::lenient;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 
-use crate::host::units::now_ms;
 use crate::quantity::parse_duration;
 use crate::times::parse_time;
+use crate::units::now_ms;
 
 /// Unix timestamps in seconds for the years 2001 to 2286. Read as milliseconds they would predate
 /// any record, so the user must have meant seconds.

@@ -8,5 +8,5 @@ mod properties;
 
 pub use flags::Login;
 pub use named::{ProfileName, Profiles};
-pub use profile::{Profile, RegistryProfile};
+pub use profile::Profile;
 pub use properties::escaped;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_config::lenient;
 
-use crate::suggest::closest;
+use ottla_notation::suggest::closest;
 
 const EXTENSION: &str = ".properties";
 const NAME_MAX: usize = 64;

@@ -10,9 +10,9 @@ use ottla_security::tls::profile_config;
 
 use super::named::{self, ProfileName, Profiles};
 use super::profile::Profile;
+use crate::arguments::normalize_path;
 use crate::source::{BROKERS, PASSWORD, PROFILE, Source, variable};
-use crate::value;
-use crate::value::normalize_path;
+use ottla_notation::value;
 
 const HEADING: &str = "TLS and authentication";
 

@@ -1,5 +1,4 @@
 //! Inspects the machine that a command runs on.
 
 pub mod probe;
-pub mod units;
 pub mod volume;

@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use ottla_admin_client::http_registry::RegistryProfile;
 use ottla_config::{Mechanism, Protocol, lenient};
 
 use super::properties::{escaped, jaas_options, properties, unescaped};
+use crate::arguments::normalize_path;
 use crate::source::Source;
-use crate::value;
-use crate::value::normalize_path;
+use ottla_notation::value;
 
 /// The settings from a client properties file. This type does not implement `Debug`, because it
 /// holds a password.
@@ -37,21 +38,6 @@ pub struct Profile {
     /// The reason why the profile's certificate cannot be used. A flag may override the certificate
     /// too.
     pub(super) unusable_cert: Option<String>,
-}
-
-/// A schema registry, in the properties of Confluent's clients.
-#[derive(Clone)]
-pub struct RegistryProfile {
-    /// `schema.registry.url`.
-    pub url: String,
-    /// `basic.auth.user.info`, which is `USER:PASSWORD`.
-    pub user_info: Option<String>,
-    /// `bearer.auth.token`.
-    pub token: Option<String>,
-    /// `schema.registry.ssl.truststore.location`, a PEM file.
-    pub ca: Option<PathBuf>,
-    /// `schema.registry.ssl.keystore.location`, a PEM file with a certificate and its key.
-    pub keystore: Option<PathBuf>,
 }
 
 impl Profile {

@@ -1,7 +1,7 @@
 //! Combines per-topic or per-partition results into the result of a command.
 
-use ottla_cli_common::connect::Failure;
-use ottla_cli_common::notice;
+use crate::connect::Failure;
+use crate::notice;
 use ottla_client::ClientError;
 use ottla_protocol::error_code::ErrorCode;
 

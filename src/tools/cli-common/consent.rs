@@ -3,16 +3,16 @@
 
 use std::io::{self, IsTerminal};
 
+use crate::connect::{Connect, Failure, Format};
+use crate::notice;
+use crate::output::{print_json, print_stderr};
 use ottla_base::printable::shown;
-use ottla_cli_common::connect::{Connect, Failure, Format};
-use ottla_cli_common::notice;
-use ottla_cli_common::output::{print_json, print_stderr};
 use ottla_client::Client;
 use rustix::process::getpgrp;
 use rustix::termios::tcgetpgrp;
 use serde_json::json;
 
-use crate::impact::{self, Impact};
+use ottla_admin_client::impact::{self, Impact};
 
 /// The flags of a destructive command.
 #[derive(Clone, Copy, Debug, clap::Args)]
