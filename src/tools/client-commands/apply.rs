@@ -3,23 +3,24 @@
 mod access;
 mod file;
 mod json;
-mod plan;
 mod tenants;
 mod topics;
 
 use std::path::PathBuf;
 
-use ottla_admin_client::consent::Consent;
+use ottla_admin_client::quotas;
 use ottla_cli_common::connect::{self, Connect, Failure, Format};
+use ottla_cli_common::consent::Consent;
 use ottla_cli_common::exit::Exit;
+use ottla_cli_common::notice;
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::{notice, value};
 use ottla_client::Client;
+use ottla_notation::value;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::ListPartitionReassignmentsRequest;
 
-use self::file::Definitions;
-use self::plan::{Kind, Plan};
+use self::file::{Definitions, Kind};
+use crate::plan::{self, Plan};
 
 /// Make the topics, users, ACLs, quotas, tenants and views match a file.
 ///
@@ -37,7 +38,7 @@ pub struct Args {
     #[arg(short, long, value_name = "FILE")]
     file: PathBuf,
     /// Delete what the file does not list, of these kinds. `configs` are the overrides of its topics.
-    #[arg(long, value_name = "KIND,...", value_delimiter = ',', value_parser = value::keyword::<Kind>())]
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',', value_parser = ottla_cli_common::arguments::keyword::<Kind>())]
     prune: Vec<Kind>,
     /// Allow config changes that delete records of these topics, such as a shorter retention.
     #[arg(long, value_name = "TOPIC,...", value_delimiter = ',', value_parser = value::topic)]
@@ -100,7 +101,8 @@ async fn make_plan(client: &mut Client, file: &Definitions, args: &Args) -> Resu
         access::plan_acls(client, wanted, prunes(Kind::Acls), &mut plan).await?;
     }
     if let Some(wanted) = &file.quotas {
-        access::plan_quotas(client, wanted, prunes(Kind::Quotas), &mut plan).await?;
+        let present = plan::quotas::from_entries(&quotas::describe(client, &[]).await?);
+        plan::quotas::plan(&present, wanted, prunes(Kind::Quotas), &mut plan);
     }
     if let Some(wanted) = &file.tenants {
         Box::pin(tenants::plan_tenants(

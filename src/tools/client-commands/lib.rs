@@ -12,6 +12,7 @@ mod input_file;
 pub mod link;
 pub mod migrate;
 pub mod partition;
+mod plan;
 pub mod produce;
 pub mod profile;
 mod progress;

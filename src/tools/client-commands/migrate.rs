@@ -11,7 +11,6 @@ use clap::Subcommand;
 use ottla_cli_common::connect;
 use ottla_cli_common::exit::Exit;
 
-pub(crate) use self::copy::topics::create as create_topics;
 pub(crate) use self::inventory::{describe_acl, describe_entity};
 pub(crate) use self::source::describe_configs;
 

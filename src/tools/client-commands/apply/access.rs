@@ -1,21 +1,18 @@
-//! Plans the users, ACLs and quotas of `ottla apply`.
+//! Plans the users and ACLs of `ottla apply`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin_client::tenants::{self, Tenant};
-use ottla_admin_client::{quotas, rules, users};
+use ottla_admin_client::{rules, users};
 use ottla_base::namespace::DEFAULT_TENANT;
 use ottla_client::{Client, ClientError, Connection, Login};
 use ottla_config::Mechanism;
 use ottla_protocol::messages::SaslHandshakeRequest;
-use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
-use ottla_protocol::messages::describe_client_quotas::EntityData;
 use ottla_security::ADMIN;
 use ottla_state::access::Acl;
 
-use super::file::Entity;
-use super::plan::{Action, Plan, Verb};
-use crate::migrate::{describe_acl, describe_entity};
+use crate::migrate::describe_acl;
+use crate::plan::{Action, Plan, Verb};
 
 pub(super) async fn plan_users(
     client: &mut Client,
@@ -130,12 +127,7 @@ pub(super) async fn plan_acls(
     let present = BTreeSet::from_iter(rules::fetch(client).await?);
     let name = |acl| format!("ACL {}", describe_acl(&rules::creation(acl)));
     for acl in wanted.difference(&present) {
-        plan.add(
-            Verb::Create,
-            &name(acl),
-            String::new(),
-            Action::CreateAcl(acl.clone()),
-        );
+        plan.create_acl(rules::creation(acl));
     }
     for acl in present.difference(wanted).filter(|_| prunes) {
         plan.losses.push(format!("delete {}", name(acl)));
@@ -144,61 +136,6 @@ pub(super) async fn plan_acls(
             &name(acl),
             String::new(),
             Action::DeleteAcl(acl.clone()),
-        );
-    }
-    Ok(())
-}
-
-pub(super) async fn plan_quotas(
-    client: &mut Client,
-    wanted: &BTreeMap<Entity, BTreeMap<String, f64>>,
-    prunes: bool,
-    plan: &mut Plan,
-) -> Result<(), ClientError> {
-    let (mut present, none) = (BTreeMap::new(), BTreeMap::new());
-    for entry in quotas::describe(client, &[]).await? {
-        let parts = entry.entity.iter().map(|it| {
-            (
-                it.entity_type.to_string(),
-                it.entity_name.as_deref().map(str::to_owned),
-            )
-        });
-        let rates = entry.values.iter().map(|it| (it.key.to_string(), it.value));
-        present.insert(Entity::from_iter(parts), BTreeMap::from_iter(rates));
-    }
-
-    for entity in BTreeSet::from_iter(wanted.keys().chain(present.keys())) {
-        let [old, new] = [&present, wanted].map(|it| it.get(entity).unwrap_or(&none));
-        let (mut details, mut ops) = (Vec::new(), Vec::new());
-        for key in BTreeSet::from_iter(new.keys().chain(old.keys().filter(|_| prunes))) {
-            let (from, to) = (old.get(key), new.get(key));
-            if from != to {
-                let [from_text, to_text] =
-                    [from, to].map(|it| it.map_or("(none)".to_owned(), f64::to_string));
-                details.push(format!("{key} {from_text} -> {to_text}"));
-                ops.push(OpData {
-                    key: key.as_str().into(),
-                    value: to.copied().unwrap_or(0.0),
-                    remove: to.is_none(),
-                });
-            }
-        }
-        let verb = match (old.is_empty(), new.is_empty()) {
-            _ if ops.is_empty() => continue,
-            (true, _) => Verb::Create,
-            (_, true) => Verb::Delete,
-            _ => Verb::Change,
-        };
-        let entity = Vec::from_iter(entity.iter().map(|(kind, name)| EntityData {
-            entity_type: kind.as_str().into(),
-            entity_name: name.as_deref().map(Into::into),
-        }));
-        let object = format!("quota {}", describe_entity(&entity));
-        plan.add(
-            verb,
-            &object,
-            details.join(", "),
-            Action::AlterQuotas(AlterClientQuotasEntry { entity, ops }),
         );
     }
     Ok(())

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 
+use clap::ValueEnum;
 use ottla_admin_client::tenants::parse_limit;
 use ottla_admin_client::{quotas, rules};
-use ottla_cli_common::{config_value, value};
 use ottla_client::read_secret;
 use ottla_config::lenient;
+use ottla_notation::{config_value, value};
 use ottla_protocol::messages::tenant::TenantFigure;
 use ottla_state::access::{Acl, CLUSTER_NAME, Permission, ResourceType};
 use ottla_state::tenants::Limit;
@@ -16,10 +17,36 @@ use ottla_state::topic_config::Values;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::plan::Kind;
+use crate::plan::Topic;
+use crate::plan::quotas::Entity;
 
-/// A quota's entity: names by type, with `None` for the default.
-pub(super) type Entity = BTreeMap<String, Option<String>>;
+/// What `--prune` can delete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Kind {
+    Topics,
+    Configs,
+    Users,
+    Acls,
+    Quotas,
+    /// Tenants that the file does not have, with everything in them
+    Tenants,
+    /// Views of your tenant's topics that the file does not have
+    Views,
+}
+
+impl Kind {
+    /// Returns the section of the file that defines this kind.
+    pub(super) const fn section(self) -> &'static str {
+        match self {
+            Self::Topics | Self::Configs => "topics",
+            Self::Users => "users",
+            Self::Acls => "acls",
+            Self::Quotas => "quotas",
+            Self::Tenants => "tenants",
+            Self::Views => "views",
+        }
+    }
+}
 
 /// The contents of the file. A kind that it omits is left alone.
 pub(super) struct Definitions {
@@ -59,12 +86,6 @@ struct TenantEntry {
 #[serde(deny_unknown_fields)]
 struct AdminEntry {
     password: Option<Value>,
-}
-
-pub(super) struct Topic {
-    pub(super) partitions: Option<i32>,
-    pub(super) replication_factor: Option<i16>,
-    pub(super) configs: Values,
 }
 
 #[derive(Deserialize)]

@@ -9,7 +9,7 @@ use ottla_protocol::messages::{OttlaTenantRequest, OttlaViewRequest};
 use ottla_state::tenants::Limit;
 
 use super::file::{WantedTenant, WantedView};
-use super::plan::{Action, Plan, Verb};
+use crate::plan::{Action, Plan, Verb};
 
 pub(super) async fn plan_tenants(
     client: &mut Client,

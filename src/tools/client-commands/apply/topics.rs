@@ -5,14 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_admin_client::configs::config_change;
 use ottla_admin_client::impact::{self, ConfigScope};
 use ottla_client::{Client, ClientError, TOPIC_RESOURCE};
-use ottla_protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::messages::incremental_alter_configs::AlterConfigsResource;
 use ottla_protocol::messages::metadata::MetadataResponseTopic;
 use ottla_state::metadata::names::is_internal;
 use ottla_state::topic_config::Values;
 
-use super::file::Topic;
-use super::plan::{Action, Plan, Verb};
 use crate::migrate::describe_configs;
+use crate::plan::{Action, Definition, Plan, Topic, Verb};
 
 pub(super) struct Options<'a> {
     pub(super) prunes: bool,
@@ -50,7 +49,7 @@ pub(super) async fn plan(
             None if !created.insert(name.replace('.', "_")) => {
                 refuse("its name collides with another that differs only in '.' and '_'");
             }
-            None => plan_creation(name, topic, plan),
+            None => plan.create_topic(name, topic),
             Some((found, configs)) => {
                 plan_size(name, topic, found, plan);
                 let change = (name.as_str(), &configs?.overrides, &topic.configs);
@@ -76,41 +75,6 @@ pub(super) async fn plan(
         );
     }
     Ok(())
-}
-
-fn plan_creation(name: &str, topic: &Topic, plan: &mut Plan) {
-    let mut details = Vec::from_iter(topic.partitions.map(|it| format!("partitions {it}")));
-    details.extend(
-        topic
-            .replication_factor
-            .map(|it| format!("replication_factor {it}")),
-    );
-    details.extend(
-        topic
-            .configs
-            .iter()
-            .map(|(key, value)| format!("{key} {value}")),
-    );
-    let configs = topic
-        .configs
-        .iter()
-        .map(|(key, value)| CreatableTopicConfig {
-            name: key.as_str().into(),
-            value: Some(value.as_str().into()),
-        });
-    let action = Action::CreateTopic(CreatableTopic {
-        name: name.into(),
-        num_partitions: topic.partitions.unwrap_or(-1),
-        replication_factor: topic.replication_factor.unwrap_or(-1),
-        assignments: Vec::new(),
-        configs: configs.collect(),
-    });
-    plan.add(
-        Verb::Create,
-        &format!("topic {name}"),
-        details.join(", "),
-        action,
-    );
 }
 
 fn plan_size(name: &str, topic: &Topic, found: &MetadataResponseTopic, plan: &mut Plan) {
@@ -184,7 +148,11 @@ async fn plan_configs(
             Verb::Change,
             &object,
             detail,
-            Action::AlterTopic(name.to_owned(), configs),
+            Action::Define(Definition::Configs(AlterConfigsResource {
+                resource_type: TOPIC_RESOURCE,
+                resource_name: name.into(),
+                configs,
+            })),
         );
     } else {
         let losses = losses.join(", and ");

@@ -3,13 +3,13 @@
 mod access;
 mod groups;
 mod results;
-pub(super) mod topics;
+mod topics;
 
 use clap::ValueEnum;
 use ottla_cli_common::connect::{Connect, Failure, Format};
 use ottla_cli_common::login::Login;
 use ottla_cli_common::output::{print_json, print_text};
-use ottla_cli_common::value;
+use ottla_notation::value;
 use results::{Kind, Outcome, Results};
 
 use super::inventory::{Inventory, Part};
@@ -36,7 +36,7 @@ pub struct Args {
     #[command(flatten)]
     source: SourceFlags,
     /// Copy only these kinds of definitions.
-    #[arg(long, value_name = "KIND,...", value_delimiter = ',', value_parser = value::keyword::<Kind>())]
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',', value_parser = ottla_cli_common::arguments::keyword::<Kind>())]
     only: Vec<Kind>,
     /// Of the topics, copy only these (default: all except internal ones).
     #[arg(short, long, value_name = "TOPIC,...", alias = "topic", value_delimiter = ',', value_parser = value::topic)]
@@ -76,7 +76,6 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         names: &args.topics,
         replication_factor: args.replication_factor,
         skip_config: &args.skip_config,
-        dry_run: args.dry_run,
     };
     let (target, dry_run) = (&mut target, args.dry_run);
     let mut results = Results::default();
@@ -87,13 +86,18 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         }
         report_unread(args, *kind, &inventory, &mut results);
         let results = &mut results;
-        let copied = match kind {
-            Kind::Topics => topics::copy(target, &inventory, &options, results).await,
+        let planned = match kind {
+            Kind::Topics => topics::plan(target, &inventory, &options, results).await,
             Kind::GroupConfigs => {
-                groups::copy(target, &inventory, &args.skip_config, dry_run, results).await
+                groups::plan(target, &inventory, &args.skip_config, results).await
             }
-            Kind::Acls => access::copy_acls(target, &inventory, dry_run, results).await,
-            Kind::Quotas => access::copy_quotas(target, &inventory, dry_run, results).await,
+            Kind::Acls => access::plan_acls(target, &inventory, results).await,
+            Kind::Quotas => access::plan_quotas(target, &inventory, results).await,
+        };
+        let mut report = |answer| results.add_answer(*kind, answer);
+        let copied = match planned {
+            Ok(plan) => plan.define_all(target, dry_run, &mut report).await,
+            Err(error) => Err(error),
         };
         if let Err(error) = copied {
             results.add(*kind, Outcome::Failed, format!("in the target: {error}"));

@@ -1,25 +1,21 @@
-//! Creates the source's ACLs and quotas in the target.
+//! Plans the ACLs and quotas that the target lacks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use ottla_admin_client::acls::{create_acls, describe_acls};
+use ottla_admin_client::acls::describe_acls;
 use ottla_admin_client::impact::abbreviated;
 use ottla_admin_client::links::topics::fence_of;
 use ottla_admin_client::{links, quotas, rules};
 use ottla_base::printable::shown;
 use ottla_cli_common::notice;
 use ottla_client::{Client, ClientError};
-use ottla_protocol::messages::AlterClientQuotasRequest;
-use ottla_protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
 use ottla_protocol::messages::create_acls::AclCreation;
-use ottla_protocol::messages::describe_client_quotas::EntityData;
 use ottla_protocol::value::Text;
 
 use super::results::{Kind, Outcome, Results};
 use crate::migrate::compatibility::{has_host_name, why_rejected};
 use crate::migrate::inventory::{Inventory, describe_acl, describe_entity};
-
-const ENTRIES_PER_REQUEST: usize = 1000;
+use crate::plan::{self, Plan};
 
 fn acl_key(acl: &AclCreation) -> ([i8; 4], [&Text; 3]) {
     let codes = [
@@ -29,13 +25,6 @@ fn acl_key(acl: &AclCreation) -> ([i8; 4], [&Text; 3]) {
         acl.permission_type,
     ];
     (codes, [&acl.resource_name, &acl.principal, &acl.host])
-}
-
-fn entity_key(entity: &[EntityData]) -> BTreeMap<&Text, Option<&Text>> {
-    entity
-        .iter()
-        .map(|it| (&it.entity_type, it.entity_name.as_ref()))
-        .collect()
 }
 
 /// Returns whether `ottla link promote --fence` creates such an ACL. A user's own can be identical.
@@ -60,14 +49,14 @@ async fn promoted_topics(target: &mut Client, source: &Inventory) -> BTreeSet<St
     topics
 }
 
-pub(super) async fn copy_acls(
+pub(super) async fn plan_acls(
     target: &mut Client,
     source: &Inventory,
-    dry_run: bool,
     results: &mut Results,
-) -> Result<(), ClientError> {
+) -> Result<Plan, ClientError> {
+    let mut plan = Plan::default();
     if source.acls.is_empty() {
-        return Ok(());
+        return Ok(plan);
     }
     let present = describe_acls(target).await?;
     let present: BTreeSet<_> = present.iter().map(acl_key).collect();
@@ -77,7 +66,6 @@ pub(super) async fn copy_acls(
         BTreeSet::new()
     };
     let mut denied = Vec::new();
-    let mut missing = Vec::new();
     for acl in &source.acls {
         let names = if present.contains(&acl_key(acl)) {
             results.add(Kind::Acls, Outcome::Unchanged, "")
@@ -97,11 +85,8 @@ pub(super) async fn copy_acls(
             if may_be_fence(acl) {
                 denied.push(acl.resource_name.to_string());
             }
-            if !dry_run {
-                missing.push(acl.clone());
-                continue;
-            }
-            results.add(Kind::Acls, Outcome::Created, "")
+            plan.create_acl(acl.clone());
+            continue;
         };
         names.insert(describe_acl(acl));
     }
@@ -113,72 +98,34 @@ pub(super) async fn copy_acls(
             shown(&topics)
         );
     }
-
-    for (acl, it) in create_acls(target, missing).await? {
-        let message = it.error_message.as_deref();
-        results.add_response(Kind::Acls, describe_acl(&acl), it.error_code, message);
-    }
-    Ok(())
+    Ok(plan)
 }
 
-pub(super) async fn copy_quotas(
+pub(super) async fn plan_quotas(
     target: &mut Client,
     source: &Inventory,
-    dry_run: bool,
     results: &mut Results,
-) -> Result<(), ClientError> {
+) -> Result<Plan, ClientError> {
+    let mut plan = Plan::default();
     if source.quotas.is_empty() {
-        return Ok(());
+        return Ok(plan);
     }
-    let present = quotas::describe(target, &[]).await?;
-    let present: BTreeMap<_, _> = present
-        .iter()
-        .map(|it| (entity_key(&it.entity), &it.values))
-        .collect();
-    let mut entries = Vec::new();
-    for quota in &source.quotas {
-        let (own, mut ops) = (present.get(&entity_key(&quota.entity)), Vec::new());
-        for wanted in &quota.values {
-            let (outcome, reason) =
-                match own.and_then(|own| own.iter().find(|it| it.key == wanted.key)) {
-                    Some(own) if own == wanted => (Outcome::Unchanged, String::new()),
-                    Some(_) => (
-                        Outcome::Different,
-                        format!("the target keeps its own {}", wanted.key),
-                    ),
-                    None => {
-                        ops.push(OpData {
-                            key: wanted.key.clone(),
-                            value: wanted.value,
-                            remove: false,
-                        });
-                        continue;
-                    }
-                };
-            results
-                .add(Kind::Quotas, outcome, reason)
-                .insert(describe_entity(&quota.entity));
-        }
-        if !ops.is_empty() {
-            let entity = quota.entity.clone();
-            entries.push(AlterClientQuotasEntry { entity, ops });
+    let present = plan::quotas::from_entries(&quotas::describe(target, &[]).await?);
+    let mut wanted = plan::quotas::from_entries(&source.quotas);
+    for (entity, rates) in &mut wanted {
+        for (key, own) in present.get(entity).into_iter().flatten() {
+            let (outcome, reason) = match rates.remove(key) {
+                None => continue,
+                Some(rate) if rate.total_cmp(own).is_eq() => (Outcome::Unchanged, String::new()),
+                Some(_) => (
+                    Outcome::Different,
+                    format!("the target keeps its own {key}"),
+                ),
+            };
+            let name = describe_entity(&plan::quotas::parts(entity));
+            results.add(Kind::Quotas, outcome, reason).insert(name);
         }
     }
-
-    for entries in entries.chunks(ENTRIES_PER_REQUEST) {
-        let request = AlterClientQuotasRequest {
-            entries: entries.to_vec(),
-            validate_only: dry_run,
-        };
-        for it in target.call_controller(&request).await?.entries {
-            let entity = describe_entity(&it.entity);
-            results.add_response(
-                Kind::Quotas,
-                entity,
-                it.error_code,
-                it.error_message.as_deref(),
-            );
-        }
-    }
-    Ok(())
+    plan::quotas::plan(&present, &wanted, false, &mut plan);
+    Ok(plan)
 }

@@ -1,4 +1,4 @@
-//! Sets the source's group configs in the target.
+//! Plans the group configs that the target lacks.
 
 use ottla_admin_client::configs::SET;
 use ottla_admin_client::group_configs::GROUP_RESOURCE;
@@ -10,18 +10,16 @@ use ottla_state::group_config;
 use super::results::{Kind, Outcome, Results};
 use crate::migrate::inventory::Inventory;
 use crate::migrate::source::describe_configs;
+use crate::plan::{Action, Definition, Plan, Verb};
 
-const GROUPS_PER_REQUEST: usize = 200;
-
-pub(super) async fn copy(
+pub(super) async fn plan(
     target: &mut Client,
     source: &Inventory,
     skip_config: &[String],
-    dry_run: bool,
     results: &mut Results,
-) -> Result<(), ClientError> {
+) -> Result<Plan, ClientError> {
     let names: Vec<String> = source.group_configs.keys().cloned().collect();
-    let mut resources = Vec::new();
+    let mut plan = Plan::default();
     for (group, present) in describe_configs(target, GROUP_RESOURCE, &names).await? {
         let (present, mut configs) = (present?, Vec::new());
         let wanted = source.group_configs.get(&group).into_iter().flatten();
@@ -50,30 +48,21 @@ pub(super) async fn copy(
                 .insert(group.clone());
         }
         if !configs.is_empty() {
-            resources.push(AlterConfigsResource {
+            let object = format!("group {group}");
+            let configs = Definition::Configs(AlterConfigsResource {
                 resource_type: GROUP_RESOURCE,
                 resource_name: group.into(),
                 configs,
             });
-        }
-    }
-
-    for resources in resources.chunks(GROUPS_PER_REQUEST) {
-        let request = IncrementalAlterConfigsRequest {
-            resources: resources.to_vec(),
-            validate_only: dry_run,
-        };
-        for it in target.call_controller(&request).await?.responses {
-            let group = it.resource_name.to_string();
-            results.add_response(
-                Kind::GroupConfigs,
-                group,
-                it.error_code,
-                it.error_message.as_deref(),
+            plan.add(
+                Verb::Create,
+                &object,
+                String::new(),
+                Action::Define(configs),
             );
         }
     }
-    Ok(())
+    Ok(plan)
 }
 
 /// Returns whether the target has a config that it does not list. An older target would reject all

@@ -6,8 +6,9 @@ use clap::ValueEnum;
 use ottla_admin_client::impact::abbreviated;
 use ottla_base::printable::shown;
 use ottla_client::ClientError;
-use ottla_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
+
+use crate::plan::Answer;
 
 /// The kinds of definitions, in the order in which they are copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -70,19 +71,17 @@ impl Results {
         self.0.entry((kind, outcome, reason.into())).or_default()
     }
 
-    /// Records the target's response to the creation of one definition.
-    pub(super) fn add_response(
-        &mut self,
-        kind: Kind,
-        name: String,
-        code: ErrorCode,
-        message: Option<&str>,
-    ) {
-        let names = match ClientError::check("rejected by the target", code, message) {
+    /// Records the target's answer to the creation of one definition.
+    pub(super) fn add_answer(&mut self, kind: Kind, answer: Answer) {
+        let names = match ClientError::check(
+            "rejected by the target",
+            answer.code,
+            answer.message.as_deref(),
+        ) {
             Ok(()) => self.add(kind, Outcome::Created, ""),
             Err(error) => self.add(kind, Outcome::Failed, error.to_string()),
         };
-        names.insert(name);
+        names.insert(answer.name);
     }
 
     pub(super) fn has_failures(&self) -> bool {

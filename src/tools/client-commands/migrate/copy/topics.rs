@@ -1,38 +1,31 @@
-//! Creates the source's topics in the target.
+//! Plans the topics that the target lacks.
 
 use std::collections::BTreeMap;
 
 use ottla_client::{Client, ClientError, TOPIC_RESOURCE};
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::CreateTopicsRequest;
-use ottla_protocol::messages::create_topics::{
-    CreatableTopic, CreatableTopicConfig, CreatableTopicResult,
-};
+use ottla_protocol::messages::create_topics::CreatableTopic;
 use ottla_state::topic_config::{self, Validator, Values};
 
 use super::results::{Kind, Outcome, Results};
 use crate::migrate::compatibility::why_ignored;
 use crate::migrate::inventory::{Configs, Inventory};
 use crate::migrate::source::describe_configs;
-
-/// The number of topics, partitions and configs after which a request is complete. Kafka limits the
-/// metadata records of one request to 10,000.
-const RECORDS_PER_REQUEST: usize = 1000;
+use crate::plan::{Plan, Topic, create_topics};
 
 pub(super) struct Options<'a> {
     /// The topics to copy, or empty for all.
     pub(super) names: &'a [String],
     pub(super) replication_factor: Option<i16>,
     pub(super) skip_config: &'a [String],
-    pub(super) dry_run: bool,
 }
 
-pub(super) async fn copy(
+pub(super) async fn plan(
     target: &mut Client,
     source: &Inventory,
     options: &Options<'_>,
     results: &mut Results,
-) -> Result<(), ClientError> {
+) -> Result<Plan, ClientError> {
     let mut wanted = BTreeMap::new();
     for (name, topic) in &source.topics {
         if options.names.is_empty() || options.names.contains(name) {
@@ -77,10 +70,10 @@ pub(super) async fn copy(
     }
 
     let Some(first) = wanted.keys().next() else {
-        return Ok(());
+        return Ok(Plan::default());
     };
     let defaults = defaults(target, first).await?;
-    let (brokers, mut batch, mut records) = (target.brokers().len(), Vec::new(), 0);
+    let (brokers, mut plan) = (target.brokers().len(), Plan::default());
     for (name, (topic, configs)) in wanted {
         let replicas = topic.replication_factor.min(brokers);
         if options.replication_factor.is_none() && replicas < topic.replication_factor {
@@ -89,24 +82,15 @@ pub(super) async fn copy(
                 .add(Kind::Topics, Outcome::Adjusted, reason)
                 .insert(name.clone());
         }
-        let configs = overrides(name, configs, &defaults, options, results);
-        let size = 1 + topic.partitions + configs.len();
-        if records + size > RECORDS_PER_REQUEST {
-            create_batch(target, std::mem::take(&mut batch), options, results).await?;
-            records = 0;
-        }
-        records += size;
-        batch.push(CreatableTopic {
-            name: name.as_str().into(),
-            num_partitions: topic.partitions.try_into().unwrap_or(i32::MAX),
-            replication_factor: options
-                .replication_factor
-                .unwrap_or(replicas.try_into().unwrap_or(i16::MAX)),
-            assignments: Vec::new(),
-            configs,
-        });
+        let replicas = replicas.try_into().unwrap_or(i16::MAX);
+        let copy = Topic {
+            partitions: Some(topic.partitions.try_into().unwrap_or(i32::MAX)),
+            replication_factor: Some(options.replication_factor.unwrap_or(replicas)),
+            configs: overrides(name, configs, &defaults, options, results),
+        };
+        plan.create_topic(name, &copy);
     }
-    create_batch(target, batch, options, results).await
+    Ok(plan)
 }
 
 /// Iterates over the effective configs that the copy should have, each with whether it is an
@@ -138,8 +122,8 @@ fn overrides(
     defaults: &Values,
     options: &Options<'_>,
     results: &mut Results,
-) -> Vec<CreatableTopicConfig> {
-    let mut overrides = Vec::new();
+) -> Values {
+    let mut overrides = Values::new();
     for (name, value, is_override) in relevant(configs, options.skip_config) {
         let (is_set, reason) = match (defaults.get(name), is_override) {
             (Some(_), true) => (true, None),
@@ -158,10 +142,7 @@ fn overrides(
             (_, false) => (false, None),
         };
         if is_set {
-            overrides.push(CreatableTopicConfig {
-                name: name.as_str().into(),
-                value: Some(value.as_str().into()),
-            });
+            overrides.insert(name.clone(), value.clone());
         }
         if let Some(reason) = reason {
             results
@@ -204,7 +185,7 @@ async fn defaults(target: &mut Client, name: &str) -> Result<Values, ClientError
         ..CreatableTopic::default()
     };
     let mut defaults = Values::new();
-    for result in create(target, vec![topic], true).await? {
+    for result in create_topics(target, vec![topic], true).await? {
         let what = format!("validating topic {name}");
         ClientError::check(&what, result.error_code, result.error_message.as_deref())?;
         ClientError::check(&what, result.topic_config_error_code, None)?;
@@ -222,38 +203,4 @@ async fn defaults(target: &mut Client, name: &str) -> Result<Values, ClientError
         )?;
     }
     Ok(defaults)
-}
-
-async fn create_batch(
-    target: &mut Client,
-    topics: Vec<CreatableTopic>,
-    options: &Options<'_>,
-    results: &mut Results,
-) -> Result<(), ClientError> {
-    if topics.is_empty() {
-        return Ok(());
-    }
-    for result in create(target, topics, options.dry_run).await? {
-        let message = result.error_message.as_deref();
-        results.add_response(
-            Kind::Topics,
-            result.name.to_string(),
-            result.error_code,
-            message,
-        );
-    }
-    Ok(())
-}
-
-pub(crate) async fn create(
-    target: &mut Client,
-    topics: Vec<CreatableTopic>,
-    validate_only: bool,
-) -> Result<Vec<CreatableTopicResult>, ClientError> {
-    let request = CreateTopicsRequest {
-        topics,
-        timeout_ms: i32::try_from(target.timeout().as_millis()).unwrap_or(i32::MAX),
-        validate_only,
-    };
-    Ok(target.call_within_quota(&request).await?.topics)
 }
