@@ -6,18 +6,21 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use ottla_admin_client::cluster_status::{BROKER_RESOURCE, fetch_health};
+use ottla_admin_client::cluster_version::ClusterVersions;
 use ottla_admin_client::health::Health;
 use ottla_base::clock::{Clock, SystemClock};
 use ottla_broker::discovery::greet;
 use ottla_cli_common::connect::Failure;
+use ottla_cli_common::notice;
 use ottla_cli_common::output::print_text;
-use ottla_cli_common::{notice, value};
 use ottla_client::Client;
 use ottla_config::Config;
 use ottla_net::{Network, TokioNetwork};
+use ottla_notation::value;
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::describe_configs::DescribeConfigsResource;
 use ottla_security::{Security, tls};
+use ottla_state::metadata::ClusterVersion;
 use tokio::net::lookup_host;
 use tokio::time::sleep;
 
@@ -183,6 +186,20 @@ async fn check_compatible(config: &Config, running: &[String]) -> Result<(), Fai
     }
 }
 
+/// Fails if the first replaced broker would wait for a migration, which stalls the rollout.
+fn check_version(versions: Option<ClusterVersions>) -> Result<(), Failure> {
+    let needed = ClusterVersion::OLDEST_SERVED;
+    match versions {
+        Some(ClusterVersions { now, .. }) if i64::from(now) < i64::from(needed.0) => {
+            Err(Failure::Rejected(format!(
+                "the cluster version is {now}, and a rolling upgrade needs {needed}: with release 0.4.0 on \
+                 every broker, run `ottla cluster upgrade --apply` first"
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
 fn check_certificate(config: &Config, names: &[String]) -> Result<(), Failure> {
     let Some(file) = config.tls.files_of(&config.kafka.certificate).cert else {
         return Ok(());
@@ -300,6 +317,7 @@ async fn check_change(args: &CheckArgs) -> Result<(), Failure> {
         Err(why) => return print_text(&format!("only the configuration was checked: {why}\n")),
     };
 
+    check_version(health.levels)?;
     if let Some(id) = (args.returning.iter()).find(|id| !health.brokers.contains_key(id)) {
         return Err(Failure::Rejected(format!(
             "broker {id} was removed from the cluster, and cannot return with its old volume: delete \
@@ -373,4 +391,20 @@ pub(super) async fn finish(args: &FinishArgs) -> Result<(), Failure> {
         sleep(POLL_INTERVAL).await;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rollout_is_refused_below_the_oldest_served_version() {
+        let check = |now| check_version(Some(ClusterVersions { now, newest: 17 }));
+        let refusal = check(16).unwrap_err().to_string();
+        assert!(
+            refusal.contains("ottla cluster upgrade --apply"),
+            "{refusal}"
+        );
+        check(17).unwrap();
+    }
 }
