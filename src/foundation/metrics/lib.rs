@@ -829,7 +829,6 @@ mod tests {
             "ottla_kafka_connections_refused_total 0",
             "ottla_kafka_received_bytes_total 70",
             "ottla_kafka_sent_bytes_total 8",
-            "ottla_log_start_moves_total 0",
             "ottla_log_start_offset_advances_total 0",
             "ottla_log_storage_full_total 0",
             "ottla_log_corrupt_ranges_total 0",

@@ -291,7 +291,8 @@ mod tests {
             (sign(&header, &with("iss", json!("them"))), "another issuer"),
             (sign(&header, &with("aud", Value::Null)), "another audience"),
             (sign(&header, &with("sub", json!(" "))), "names no user"),
-            (sign(&header, &json!([])), "has no expiry"),
+            (sign(&header, &json!({})), "has no expiry"),
+            (sign(&header, &json!([])), "not a JWT"),
             (
                 sign(&json!({"alg": "EdDSA", "kid": "two"}), &claims),
                 "not among",

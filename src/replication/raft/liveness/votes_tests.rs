@@ -71,6 +71,12 @@ fn a_response_from_a_restarted_leader_drops_its_claims_and_stale_responses_are_i
     cluster.open(group(1));
     cluster.brokers[0].claim(group(1), Term(5));
     cluster.send_later(0, 1);
+    assert_eq!(
+        cluster.brokers[1].leader(group(1)),
+        Some((BrokerId(1), Term(5)))
+    );
+    // The first response continued the previous process's state. This one ends the disconnect.
+    cluster.send_later(1, 0);
     // Also ignored: an unknown process's response to an old heartbeat, and a response from a
     // different broker at the leader's address.
     let (mut from_unknown_process, mut from_wrong_broker) = (late.clone(), late);

@@ -312,6 +312,11 @@ fn a_reassignment_to_a_lost_broker_is_redirected_to_another_broker() {
         "the target broker may come back soon"
     );
     presence.lost.insert(BrokerId(target));
+    // The first pass cancels the copy, and the second starts another.
+    let records = cluster.state.decide_rebalance(&presence, true);
+    cluster.apply(&records);
+    cluster.settle();
+    assert_eq!(cluster.held()[&target], 0);
     let records = cluster.state.decide_rebalance(&presence, true);
     cluster.apply(&records);
     assert_eq!(cluster.held()[&other], 1);
