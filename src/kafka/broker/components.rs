@@ -160,10 +160,7 @@ impl BrokerComponents {
             clock: Arc::clone(&env.clock),
             disk: Arc::clone(&env.disk),
             metrics: Arc::clone(&metrics),
-            directory: DirectoryOrigin {
-                id: DirectoryOrigin::id_of(home.identity.directory()),
-                created: env.disk.created().unwrap_or(0),
-            },
+            directory: directory_origin(env, &home),
             flaws: env.flaws,
             shared: Shared::new(env.seed.rotate_left(31), &settings),
             settings,
@@ -311,6 +308,13 @@ fn archive_settings(Config { storage, .. }: &Config, tuning: Tuning) -> ottla_ar
         page_rows: tuning.page_rows,
         upload_rate: std::num::NonZero::new(storage.upload_bytes_per_second),
         keep_deleted: storage.keep_deleted,
+    }
+}
+
+fn directory_origin(env: &Env, home: &DataDir) -> DirectoryOrigin {
+    DirectoryOrigin {
+        id: DirectoryOrigin::id_of(home.identity.directory()),
+        created: env.disk.created().unwrap_or(0),
     }
 }
 

@@ -31,6 +31,7 @@ mod partition_scan;
 mod partitions;
 mod queue_metrics;
 mod reassignment;
+mod register;
 mod registration;
 mod remote_offsets;
 mod removal;

@@ -6,12 +6,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::future::{OptionFuture, join_all};
-use ottla_base::clock::Clock;
 use ottla_base::ids::{BrokerId, PartitionId, RaftIndex};
 use ottla_base::sync::Mutex;
 use ottla_config::Config;
 use ottla_controller::ControllerHandle;
-use ottla_controller::handle::ChangeError;
 use ottla_controller::leadership::elect_preferred;
 use ottla_controller::pacing::SMALL_CLUSTER_MAX;
 use ottla_coordinator::Transactions;
@@ -31,31 +29,26 @@ use ottla_rpc::{
     Peer, Quorum, calls,
 };
 use ottla_state::metadata::balance::DiskReport;
-use ottla_state::metadata::{BROKERS_MAX, ClusterMetadata, ClusterVersion, DirectoryId, Endpoints};
+use ottla_state::metadata::{BROKERS_MAX, ClusterVersion, DirectoryId, Endpoints};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 
 use crate::announcements::{Announcements, all_addresses};
 use crate::audit;
-use crate::directory::exchange::{Directories, fork_message, is_replaced, most_current};
+use crate::directory::exchange::{Directories, is_replaced, most_current};
 use crate::directory::join::JoinRequest;
 use crate::disk_report;
 use crate::env::Env;
 use crate::error::BrokerError;
 use crate::identity::{DataDir, Identity};
-use crate::listeners::Listeners;
-use crate::migration::Migration;
-use crate::migration::gate::FormatRequest;
-use crate::partitions::divergence::first_lost_entry;
 use crate::retry::WaitLogger;
 use crate::tasks::Tasks;
 
 /// How long a broker waits before polling the seeds again.
 pub(super) const SEED_POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a starting broker of a large cluster waits before it announces itself again. Each Hello
-/// response lists all brokers.
-const LARGE_CLUSTER_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A peer's request to raise the directory's format. Release 0.4.0 sends it when it raises the version.
+pub(crate) type FormatRequest = (ClusterVersion, oneshot::Sender<Result<(), String>>);
 
 /// The membership state of a broker that has joined a cluster.
 pub(super) struct Membership {
@@ -671,7 +664,7 @@ impl Membership {
     ///
     /// Fails only if retrying cannot help: this broker was removed or replaced, or all responses
     /// come from another cluster.
-    async fn introduce(
+    pub(super) async fn introduce(
         &self,
         port: &InterBrokerPort,
         announcements: &mut Announcements,
@@ -786,105 +779,5 @@ impl Membership {
              directory to join as a new broker",
             self.broker
         ))
-    }
-
-    fn check_registered(&self, metadata: &ClusterMetadata) -> Result<(), RegisterError> {
-        let directory = DirectoryId(self.home.identity.directory());
-        let incarnation = self.controller.group().me().incarnation;
-        match metadata.broker(self.broker).map(|it| it.directory) {
-            _ if is_replaced(metadata, (self.broker, directory), incarnation) => {
-                Err(RegisterError::CheckAgain)
-            }
-            Some(known) if known != directory => Err(self.superseded().into()),
-            None => Err(self.removed().into()),
-            Some(_) => Ok(()),
-        }
-    }
-
-    /// Fails if the controller replica has stopped because its leader lacks committed entries.
-    async fn check_not_diverged(&self) -> Result<(), BrokerError> {
-        let log = self.controller.log();
-        if self.controller.is_alive() || first_lost_entry(&self.node, log).await.is_none() {
-            return Ok(());
-        }
-        Err(BrokerError::Cluster(fork_message("the controller")))
-    }
-
-    /// Waits until this broker has caught up with the controller log and any migration is complete,
-    /// then registers its addresses with the controller.
-    ///
-    /// # Errors
-    /// Fails if the cluster has removed or replaced this broker, or if the seeds belong to another
-    /// cluster.
-    pub(super) async fn register(
-        &self,
-        port: &InterBrokerPort,
-        listeners: &Listeners,
-        mut migration: Migration<'_>,
-        (directories, clock): (&Directories, &dyn Clock),
-    ) -> Result<(), RegisterError> {
-        let mut waiting = WaitLogger::default();
-        let directory = DirectoryId(self.home.identity.directory());
-        let (mut announcements, mut next_hello) = (Announcements::new(self.broker), Instant::now());
-        loop {
-            // The controller leader may have changed its address while this broker was down. The
-            // entries that it replicates meanwhile contain the new one.
-            self.refresh_peers();
-            if Instant::now() >= next_hello {
-                self.introduce(port, &mut announcements, &mut waiting)
-                    .await?;
-                if self.node.peers().addresses().len() > SMALL_CLUSTER_MAX {
-                    next_hello = Instant::now() + LARGE_CLUSTER_POLL_INTERVAL;
-                }
-            }
-            if directories.needs_check() {
-                return Err(RegisterError::CheckAgain);
-            }
-            if self.controller.leader().is_some() {
-                self.check_not_diverged().await?;
-                directories.begin_run(&self.controller, clock).await;
-            }
-            let is_current = self.controller.catch_up().await;
-            if is_current {
-                self.refresh_peers();
-                self.controller.read(|it| self.check_registered(it))?;
-            }
-            let is_migrated = Box::pin(migration.advance(is_current)).await?;
-            if is_current && is_migrated {
-                // A directory restored from a backup may have an older format than the cluster
-                // version.
-                let level = self.controller.read(ClusterMetadata::cluster_version);
-                (self.upgrade_data_dir(level).await).map_err(BrokerError::Cluster)?;
-
-                let endpoints = self.endpoints();
-                let join = |controller: &ClusterMetadata| {
-                    self.check_registered(controller)?;
-                    let mut records = controller
-                        .decide_join(self.broker, directory, &endpoints)
-                        .records;
-                    records.extend(listeners.registration_record(controller, self.broker));
-                    Ok((records, ()))
-                };
-                match self.controller.change(join).await {
-                    Ok(()) if directories.needs_check() => return Err(RegisterError::CheckAgain),
-                    Ok(()) if directories.register_epoch(&self.controller).await => {
-                        directories.begin_run(&self.controller, clock).await;
-                        return Ok(());
-                    }
-                    Ok(()) => {
-                        waiting.log_reason("the data directory's new epoch is not recorded yet")
-                    }
-                    Err(ChangeError::Refused(error)) => return Err(error),
-                    Err(ChangeError::Unavailable(error)) => waiting.log_reason(&error.to_string()),
-                }
-            } else if !is_current {
-                let why = match self.controller.leader() {
-                    None => "the controller has no leader: a majority of its voters must be online",
-                    Some(_) => "the controller leader is not responding",
-                };
-                waiting.log_reason(why);
-            }
-            tokio::time::sleep(SEED_POLL_INTERVAL).await;
-        }
     }
 }

@@ -9,7 +9,7 @@ use ottla_log::disk::Lane;
 use ottla_log::journal::Journal;
 use ottla_rpc::Peer;
 use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use super::obstacles::obstacles;
 use super::peers::{PeerRelease, Peers, poll_interval};
@@ -20,9 +20,6 @@ use crate::registration::InterBrokerPort;
 use crate::retry::WaitLogger;
 use crate::unsafe_recover::read_controller;
 use crate::upgrade::raise_format;
-
-/// A peer's request to raise the directory's format. Release 0.4.0 sends it when it raises the version.
-pub(crate) type FormatRequest = (ClusterVersion, oneshot::Sender<Result<(), String>>);
 
 /// Waits until the controller may be opened. Returns whether a migration is to follow.
 pub(crate) async fn pass(
