@@ -1,9 +1,9 @@
 //! Decides whether a migration may go ahead, and names the steps that remove each obstacle.
 
-use ottla_base::ids::BrokerId;
+use ottla_base::ids::{BrokerId, ReplicaId};
 use ottla_base::list::abbreviated;
 use ottla_config::MigrationEffect;
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion, MigrationEffects};
+use ottla_state::metadata::{ClusterMetadata, ClusterVersion, MigrationEffects, Topic};
 
 use super::peers::{PeerRelease, Peers};
 
@@ -18,6 +18,9 @@ pub(super) fn obstacles(
 ) -> Option<String> {
     let registered = metadata.brokers().map(|(id, _)| id).filter(|id| *id != me);
     let mut found = of_brokers(registered, peers);
+    found.extend(of_only_copies(metadata.topics(), |id| {
+        id == me || peers.0.contains_key(&id)
+    }));
     if let Err(refusal) = metadata.check_upgrade(ClusterVersion::OLDEST_SERVED) {
         found.push(format!("{} Use the old release for that", refusal.message));
     }
@@ -45,20 +48,37 @@ fn of_brokers(registered: impl Iterator<Item = BrokerId>, peers: &Peers) -> Vec<
     let offline = registered.filter(|id| !peers.0.contains_key(id));
     let offline = subject(offline.collect(), "is", "are").map(|who| {
         format!(
-            "{who} offline: every broker must start with its data. If one is lost, start the others with \
-             the old release or 0.4.0, and replace it with an empty broker of the same id, or drain and \
-             remove it"
+            "{who} offline or empty: every broker must start with its data, so check its volume. If one is \
+             lost, start the others with the old release or 0.4.0, and replace it with an empty broker of the \
+             same id, or drain and remove it"
         )
     });
     older.into_iter().chain(offline).collect()
 }
 
-fn of_effects(effects: &MigrationEffects, accepted: &[MigrationEffect]) -> Vec<String> {
-    let topics = |names: &[String]| match names {
+/// Names the topics that would lose records if the missing brokers were replaced. Below cluster
+/// version 17, nothing stops that.
+fn of_only_copies<'a>(
+    all: impl Iterator<Item = &'a Topic>,
+    is_present: impl Fn(BrokerId) -> bool,
+) -> Option<String> {
+    let is_missing = |replicas: &Vec<ReplicaId>| !replicas.iter().any(|it| is_present(it.broker));
+    let affected = all.filter(|it| it.partitions.iter().any(is_missing));
+    let topics = topics(&Vec::from_iter(affected.map(|it| it.name.clone())))?;
+    Some(format!(
+        "partitions of {topics} have no other replica, so a replacement loses their records"
+    ))
+}
+
+fn topics(names: &[String]) -> Option<String> {
+    match names {
         [] => None,
         [only] => Some(format!("topic {only}")),
         _ => Some(format!("topics {}", abbreviated(names, NAMES_MAX))),
-    };
+    }
+}
+
+fn of_effects(effects: &MigrationEffects, accepted: &[MigrationEffect]) -> Vec<String> {
     let compaction = topics(&effects.compacted).map(|topics| {
         format!(
             "compaction would start on {topics}, and delete all but the latest record of each \
@@ -89,8 +109,8 @@ fn of_effects(effects: &MigrationEffects, accepted: &[MigrationEffect]) -> Vec<S
     let mut found: Vec<String> = refused.filter_map(|(_, what)| what).collect();
     if !found.is_empty() {
         found.push(format!(
-            "to migrate anyway, which cannot be undone, restart this broker with `ottla serve \
-             --migrate-accept {flag}`"
+            "to accept that, which cannot be undone, restart this broker with `ottla serve \
+             --migrate-accept {flag}` or with OTTLA_MIGRATE_ACCEPT={flag}"
         ));
     }
     found
@@ -120,6 +140,32 @@ mod tests {
     }
 
     #[test]
+    fn a_topic_is_named_if_a_partition_has_replicas_only_on_missing_brokers() {
+        let topic = |name: &str, partitions: &[&[i32]]| {
+            let replica = |id: &i32| ReplicaId {
+                broker: BrokerId(*id),
+                incarnation: ottla_base::ids::Incarnation(0),
+            };
+            Topic {
+                id: ottla_base::ids::TopicId([1; 16]),
+                name: name.to_owned(),
+                partitions: partitions
+                    .iter()
+                    .map(|it| it.iter().map(replica).collect())
+                    .collect(),
+                configs: Default::default(),
+            }
+        };
+        let all = [topic("logs", &[&[1], &[3]]), topic("orders", &[&[1, 3]])];
+        let found = of_only_copies(all.iter(), |id| id != BrokerId(3)).unwrap();
+        assert!(
+            found.starts_with("partitions of topic logs have"),
+            "{found}"
+        );
+        assert_eq!(of_only_copies(all.iter(), |id| id != BrokerId(2)), None);
+    }
+
+    #[test]
     fn each_effect_needs_its_own_consent_and_the_advice_covers_all() {
         use MigrationEffect::{Bucket, Compaction, UncleanElection};
         let effects = MigrationEffects {
@@ -130,7 +176,7 @@ mod tests {
         let found = of_effects(&effects, &[Compaction, Bucket]);
         assert_eq!(found.len(), 2);
         assert!(found[0].contains("elections would begin on topics clicks, logs,"));
-        assert!(found[1].ends_with("--migrate-accept compaction,unclean-election`"));
+        assert!(found[1].contains("--migrate-accept compaction,unclean-election`"));
         assert!(of_effects(&effects, &[])[0].contains("start on topic prices,"));
         assert!(of_effects(&effects, &[UncleanElection, Compaction]).is_empty());
         assert!(of_effects(&MigrationEffects::default(), &[]).is_empty());
