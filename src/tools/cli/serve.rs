@@ -51,7 +51,7 @@ pub struct Args {
     /// The effects that a migration from a cluster version below 17 may have, which cannot be undone:
     /// compaction, unclean-election, bucket.
     #[arg(long, env = "OTTLA_MIGRATE_ACCEPT", value_name = "EFFECT,...", value_delimiter = ',', value_parser = migration_effect)]
-    migrate_accept: Vec<MigrationEffect>,
+    migrate_accept: Vec<Option<MigrationEffect>>,
     /// Exit when the parent process with this id exits.
     #[arg(long, value_name = "PID", hide = true, value_parser = value::number(1, i32::MAX))]
     end_with: Option<i32>,
@@ -76,21 +76,25 @@ impl Args {
         };
         let flags = flags.into_iter().filter_map(given).collect();
         let mut config = load(self.config.as_deref(), environment(), flags)?;
-        config
-            .cluster
-            .migrate_accept
-            .clone_from(&self.migrate_accept);
+        config.cluster.migrate_accept = self.migrate_accept.iter().flatten().copied().collect();
         Ok(config)
     }
 }
 
-fn migration_effect(text: &str) -> Result<MigrationEffect, String> {
+/// An empty text, as from a variable that was blanked, names no effect.
+fn migration_effect(text: &str) -> Result<Option<MigrationEffect>, String> {
     let (all, name) = (
         MigrationEffect::ALL,
         ottla_config::lenient::unquoted(text.trim()),
     );
     let found = all.into_iter().find(|it| it.name() == name);
-    found.ok_or_else(|| format!("expected {}", all.map(MigrationEffect::name).join(", ")))
+    match found.is_some() || name.is_empty() {
+        true => Ok(found),
+        false => Err(format!(
+            "expected {}",
+            all.map(MigrationEffect::name).join(", ")
+        )),
+    }
 }
 
 /// Kills this process when its parent exits for any reason.

@@ -39,6 +39,7 @@ const LISTS: &[&str] = &[
     "classic,consumer",
     "ports,seeds",
     "acls,quotas",
+    "compaction,bucket",
 ];
 
 /// The `(command, argument)` pairs whose value is taken verbatim, because whitespace and quotes may

@@ -195,6 +195,9 @@ async fn wait_until_ready(brokers: &mut Brokers) -> Result<(), DevError> {
             () = &mut slow, if !is_reported => {
                 is_reported = true;
                 notice!("ottla: the cluster is still starting; see {}", path.display());
+                if let Some(warning) = brokers.unready_log().and_then(|log| log.last_warning()) {
+                    notice!("{warning}");
+                }
             }
         }
     }

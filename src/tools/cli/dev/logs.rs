@@ -45,6 +45,12 @@ impl LogFile {
         &self.path
     }
 
+    /// Returns the latest warning among the last lines, unless it has been printed already.
+    pub(super) fn last_warning(&self) -> Option<&str> {
+        let found = self.tail.iter().rfind(|line| line.contains(" WARN "));
+        found.map(String::as_str).filter(|_| !self.is_shown)
+    }
+
     pub(super) fn append(&mut self, line: &str) {
         let named = format!("{} | {line}", self.name);
         if self.is_shown {
