@@ -197,7 +197,8 @@ pub fn to_utf_8<'a>(input: &'a [u8], options: &Options) -> Result<Cow<'a, str>, 
 /// Names the options for input that is not UTF-8.
 fn advice(options: &Options) -> String {
     format!(
-        "specify the input's encoding, like {} or {}, or store its bytes unchanged with {}",
+        "correct the line, or unpack or export a file that is not text. If the whole input has another \
+         encoding, name it, like {} or {}. To store bytes unchanged, use {}",
         options.frontend.option("encoding windows-1252"),
         options.frontend.option("encoding utf-16le"),
         options.frontend.raw_input()

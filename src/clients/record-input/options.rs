@@ -36,7 +36,9 @@ impl Frontend {
     /// Names the options that store input without decoding it.
     pub(crate) const fn raw_input(self) -> &'static str {
         match self {
-            Self::Cli => "--raw (a record for each line) or --file (one record)",
+            Self::Cli => {
+                "--raw (a record for each line) or --file FILE (one record) instead of a format flag"
+            }
             _ => "format=raw",
         }
     }

@@ -196,10 +196,16 @@ pub fn decode_as<'a>(
     advice: &str,
 ) -> Result<Cow<'a, str>, TextDecodeError> {
     let (text, encoding, has_errors) = encoding.decode(bytes);
-    let invalid = has_errors.then(|| text.find(char::REPLACEMENT_CHARACTER));
-    let invalid = invalid
-        .flatten()
-        .map(|at| (at, format!("the text is not valid {}", encoding.name())));
+    // The text may have replacement characters of its own, so they do not locate the error.
+    let invalid = has_errors.then(|| {
+        let mut valid = String::with_capacity(text.len() + 4);
+        let _ =
+            (encoding.new_decoder()).decode_to_string_without_replacement(bytes, &mut valid, true);
+        (
+            valid.len(),
+            format!("the text is not valid {}", encoding.name()),
+        )
+    });
     let nul = text
         .find('\0')
         .map(|at| (at, "the text has a NUL byte".to_owned()));
@@ -311,7 +317,9 @@ mod tests {
         ] {
             assert_eq!(decode(bytes).unwrap(), clean);
         }
-        let latin = decode(b"a = 1\n# f\xfcr\n").unwrap_err().to_string();
+        let latin = decode(b"a = \xef\xbf\xbd\n# f\xfcr\n")
+            .unwrap_err()
+            .to_string();
         assert_eq!(
             latin,
             "line 2: the text is not valid UTF-8: save it as UTF-8"

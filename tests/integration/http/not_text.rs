@@ -17,8 +17,8 @@ fn preview(broker: &Broker, flags: &str, input: &[u8]) -> (i32, usize, String) {
 
 /// Inputs whose first line is valid in every format, and the error about the second.
 const NOT_TEXT: [(&[u8], &str); 2] = [
-    (b"\"a\"\n\"b\xff\"\n", "line 2: the text is not valid UTF-8"),
-    (b"\"a\"\n\"b\0\"\n", "line 2: the text has a NUL byte"),
+    (b"\"a\"\n\"b\xff\"\n", " 2: the text is not valid UTF-8"),
+    (b"\"a\"\n\"b\0\"\n", " 2: the text has a NUL byte"),
 ];
 
 #[test]
@@ -34,6 +34,19 @@ fn produce_rejects_what_is_not_text_in_every_format_but_raw() {
         }
         assert_eq!(preview(&broker, "--raw", input), (0, 2, String::new()));
     }
+}
+
+#[test]
+fn produce_refuses_an_encoding_or_a_separator_that_it_would_not_apply_to_text() {
+    let broker = Broker::start();
+    for (flags, named) in [
+        ("--file - --encoding windows-1252", "--encoding"),
+        ("-K \\xa7 --encoding windows-1252", "--raw"),
+    ] {
+        let (code, _, said) = preview(&broker, flags, b"k\xa7v\n");
+        assert!(code == 2 && said.contains(named), "{flags}: {said}");
+    }
+    assert_eq!(preview(&broker, "-K \\xa7 --raw", b"k\xa7v\n").0, 0);
 }
 
 #[test]

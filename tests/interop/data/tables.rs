@@ -173,7 +173,7 @@ fn invalid_or_ambiguous_csv_is_rejected_with_its_line_number() {
         (
             "",
             EXCEL_GERMAN,
-            "line 2: the text is not valid UTF-8: specify the input's encoding",
+            "line 2: the text is not valid UTF-8: correct the line",
         ),
         (
             "",

@@ -44,7 +44,7 @@ pub struct Args {
     #[arg(short, long, value_parser = value::number(0, i32::MAX))]
     pub(super) partition: Option<i32>,
     /// Produce this whole file as one record; may be repeated. `-` is standard input.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["key_separator", "form", "tombstone"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["key_separator", "form", "tombstone", "encoding"])]
     pub(super) file: Vec<PathBuf>,
     /// The separator between key and value in each line. Supports the escapes \t \n \r \0 \\ \xHH.
     /// A line without the separator has no key, but at least one line must contain it.

@@ -33,7 +33,11 @@ pub fn run(args: &Args) -> Exit {
 }
 
 pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
-    let separator = args.key_separator.as_deref().map(separator).transpose()?;
+    let separator = args
+        .key_separator
+        .as_deref()
+        .map(|it| separator(it, args.raw))
+        .transpose()?;
     if args.transactional_id.is_some() && args.acks != -1 {
         return Err(Failure::Usage(
             "--transactional-id needs --acks all".to_owned(),
@@ -228,11 +232,15 @@ fn report(args: &Args, sender: &Sender) -> Result<(), Failure> {
     )
 }
 
-fn separator(text: &str) -> Result<Vec<u8>, Failure> {
+fn separator(text: &str, is_raw: bool) -> Result<Vec<u8>, Failure> {
     let separator = unescape(text);
     let problem = match &separator {
         empty if empty.is_empty() => "must not be empty",
         ended if ended.contains(&b'\n') => "must not contain a line feed: each line is a record",
+        // It would be matched against the decoded text, and could split a character.
+        bytes if !is_raw && str::from_utf8(bytes).is_err() => {
+            "must be text: type the character, or pass --raw"
+        }
         _ => return Ok(separator),
     };
     Err(Failure::Usage(format!("--key-separator {problem}")))
