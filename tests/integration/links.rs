@@ -559,6 +559,17 @@ fn migrate_copy_sets_group_configs_that_are_hidden_while_unset() {
 }
 
 #[test]
+fn migrate_copy_creates_the_other_topics_if_the_first_is_refused() {
+    let pair = Pair::start();
+    let Pair { source, target, .. } = &pair;
+    run(source, "topic create a.b --partitions 1");
+    run(target, "topic create a_b --partitions 1");
+    let copy = format!("migrate copy --only topics --source {}", source.address());
+    assert_fails(target, &copy, 1, "a.b");
+    assert!(run(target, "topic list").contains("orders"));
+}
+
+#[test]
 fn migrate_copy_skips_only_the_fences_of_promoted_topics() {
     let pair = Pair::start_with(&[("SECURITY_SUPER_USERS", "User:ANONYMOUS")]);
     let Pair { source, target, .. } = &pair;

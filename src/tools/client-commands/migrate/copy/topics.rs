@@ -13,6 +13,8 @@ use crate::migrate::inventory::{Configs, Inventory};
 use crate::migrate::source::describe_configs;
 use crate::plan::{Plan, Topic, create_topics};
 
+const PROBES_PER_REQUEST: usize = 20;
+
 pub(super) struct Options<'a> {
     /// The topics to copy, or empty for all.
     pub(super) names: &'a [String],
@@ -69,10 +71,10 @@ pub(super) async fn plan(
         }
     }
 
-    let Some(first) = wanted.keys().next() else {
+    if wanted.is_empty() {
         return Ok(Plan::default());
-    };
-    let defaults = defaults(target, first).await?;
+    }
+    let defaults = defaults(target, &Vec::from_iter(wanted.keys().copied())).await?;
     let (brokers, mut plan) = (target.brokers().len(), Plan::default());
     for (name, (topic, configs)) in wanted {
         let replicas = topic.replication_factor.min(brokers);
@@ -176,31 +178,34 @@ fn compare(
     }
 }
 
-/// Returns the configs that a new topic gets, by validating the creation of `name`.
-async fn defaults(target: &mut Client, name: &str) -> Result<Values, ClientError> {
-    let topic = CreatableTopic {
-        name: name.into(),
+/// Returns the configs that a new topic gets, by validating creations until the target allows one.
+async fn defaults(target: &mut Client, names: &[&String]) -> Result<Values, ClientError> {
+    let topic = |name: &&String| CreatableTopic {
+        name: name.as_str().into(),
         num_partitions: 1,
         replication_factor: -1,
         ..CreatableTopic::default()
     };
-    let mut defaults = Values::new();
-    for result in create_topics(target, vec![topic], true).await? {
-        let what = format!("validating topic {name}");
-        ClientError::check(&what, result.error_code, result.error_message.as_deref())?;
-        ClientError::check(&what, result.topic_config_error_code, None)?;
-        let configs = result.configs.iter().flatten();
-        defaults.extend(
-            configs.filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string()))),
-        );
+    let mut refusal = Ok(());
+    for some in names.chunks(PROBES_PER_REQUEST) {
+        for result in create_topics(target, some.iter().map(topic).collect(), true).await? {
+            let what = format!("validating topic {}", result.name);
+            let checked =
+                ClientError::check(&what, result.error_code, result.error_message.as_deref())
+                    .and_then(|()| ClientError::check(&what, result.topic_config_error_code, None));
+            let configs = result.configs.iter().flatten();
+            let defaults = Values::from_iter(
+                configs
+                    .filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string()))),
+            );
+            if checked.is_ok() && !defaults.is_empty() {
+                return Ok(defaults);
+            }
+            refusal = refusal.and(checked);
+        }
     }
-    if defaults.is_empty() {
-        // Otherwise every config would be omitted as unknown.
-        ClientError::check(
-            "reading the default topic configs",
-            ErrorCode::UNSUPPORTED_VERSION,
-            None,
-        )?;
-    }
-    Ok(defaults)
+    refusal?;
+    // Without the defaults, every config would be omitted as unknown.
+    let what = "reading the default topic configs";
+    ClientError::check(what, ErrorCode::UNSUPPORTED_VERSION, None).map(|()| Values::new())
 }
