@@ -293,7 +293,10 @@ mod tests {
             .expect_err("the file is Latin-1")
             .to_string();
         assert!(
-            error.starts_with(&format!("{}:2: byte 0xF6 is not UTF-8", file.display())),
+            error.starts_with(&format!(
+                "{}:2: the text is not valid UTF-8",
+                file.display()
+            )),
             "{error}"
         );
     }

@@ -55,7 +55,8 @@ fn an_invalid_token_is_rejected_and_the_reason_appears_only_in_the_log() {
         (with("nbf", json!(days(0..1).end)), "not valid yet"),
         (with("iss", json!("another")), "another issuer"),
         (with("aud", json!(["shop"])), "another audience"),
-        (with("sub", json!(["root"])), "names no user"),
+        (with("sub", json!(["root"])), "is not a JWT"),
+        (with("sub", json!(7)), "names no user"),
         (with("sub", json!("root\n")), "names no user"),
         (with("sub", json!("r".repeat(40_000))), "names no user"),
     ] {

@@ -286,11 +286,11 @@ fn a_partition_being_reassigned_is_listed_and_is_not_under_replicated() {
     );
     let json = health.json(20);
     assert_eq!(
-        json["moving"],
+        json["reassignments"],
         json!([{"topic": "t", "partition": 0, "adding": [4], "removing": [3]}])
     );
     assert_eq!(
-        (&json["moving_partitions"], health.replicas_on(3)),
+        (&json["reassigning_partitions"], health.replicas_on(3)),
         (&json!(1), 1)
     );
     let empty = Health::of(
