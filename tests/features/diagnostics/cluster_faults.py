@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from machine import DISK_CHECKS, Machine, Node
 
+from harness import releases
 from harness.programs import TESTS as ALL_TESTS
 from harness.table import eventually, expect
 
@@ -96,7 +97,13 @@ def two_brokers_on_one_host(machine: Machine) -> None:
 def released_directory(machine: Machine) -> None:
     node, other = machine.node(), machine.node()
     shutil.copytree(ALL_TESTS / "golden" / "data-5cbd310", node.data)
-    machine.started(node)
+    broker = machine.broker(node)
+    broker.binary = releases.binary("latest")
+    broker.start()
+    machine.doctor(node).names("the data of the first release", "level", "note", "version is 1", "upgrade --apply")
+    broker.stop()
+    broker.binary = None
+    broker.start()
     machine.doctor(node).has("level", "ok")
     machine.started(other)
     found = machine.doctor(node, "--brokers", other.address)
