@@ -92,14 +92,11 @@ fn flaw_caught(flaw: Flaw, ids: &'static [&'static str], plan: impl Fn(u64) -> P
     });
 }
 
-/// Returns a schedule in which two disks ignore syncs and then all brokers lose power at once.
-fn all_dark(seed: u64) -> Vec<Step> {
-    let dark = (ms(700 + seed * 37), Fault::Power(vec![0, 1, 2]));
-    vec![Step::new(
-        vec![at_once(Fault::Lie(0)), at_once(Fault::Lie(1)), dark],
-        ms(1_500),
-        ms(1_000),
-    )]
+/// Returns a schedule in which `liars` disks ignore syncs and then all brokers lose power at once.
+fn all_dark(seed: u64, liars: usize) -> Vec<Step> {
+    let mut faults = Vec::from_iter((0..liars).map(|broker| at_once(Fault::Lie(broker))));
+    faults.push((ms(700 + seed * 37), Fault::Power(vec![0, 1, 2])));
+    vec![Step::new(faults, ms(1_500), ms(1_000))]
 }
 
 /// Returns a schedule in which broker 2 is isolated while broker 0, whose disk ignores syncs, loses
@@ -122,8 +119,8 @@ fn one_dark_then_another_gone(seed: u64) -> Vec<Step> {
     ]
 }
 
-fn disks_caught(what: &str, fault_steps: fn(u64) -> Vec<Step>) {
-    caught(what, LOST, |seed| {
+fn disks_caught(what: &str, ids: &'static [&'static str], fault_steps: fn(u64) -> Vec<Step>) {
+    caught(what, ids, |seed| {
         let mut sound = fault_steps(seed);
         sound.iter_mut().for_each(|fault_step| {
             fault_step
@@ -138,14 +135,24 @@ fn disks_caught(what: &str, fault_steps: fn(u64) -> Vec<Step>) {
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn two_disks_that_ignore_syncs_are_caught() {
     own_process!();
-    disks_caught("two disks lie", all_dark);
+    // The third broker has seen them at a later point, so the cluster stops instead of forking.
+    disks_caught("two disks lie", &["availability-gap"], |seed| {
+        all_dark(seed, 2)
+    });
+}
+
+#[test]
+#[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
+fn three_disks_that_ignore_syncs_are_caught() {
+    own_process!();
+    disks_caught("three disks lie", LOST, |seed| all_dark(seed, 3));
 }
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn one_disk_that_ignores_syncs_is_caught_when_another_broker_was_unreachable() {
     own_process!();
-    disks_caught("one disk lies", one_dark_then_another_gone);
+    disks_caught("one disk lies", LOST, one_dark_then_another_gone);
 }
 
 #[test]
