@@ -5,6 +5,6 @@ mod config;
 mod progress;
 mod registry;
 
-pub use config::{ENABLE, TableConfig, ValueFormat, is_table_config};
+pub use config::{ENABLE, TableConfig, ValueFormat};
 pub use progress::{Mark, TableCommand, TableProgress};
 pub use registry::{Table, TableChange, TableRegistry};

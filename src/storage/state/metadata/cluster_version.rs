@@ -26,8 +26,6 @@ impl ClusterVersion {
     pub const SCHEMAS: Self = Self(8);
     /// Adds tiered storage, backups and restores.
     pub const STORAGE: Self = Self(9);
-    /// Adds the cluster-wide default replication throttle to the default broker configs.
-    pub const DEFAULT_THROTTLE: Self = Self(10);
     /// Adds leases on the object store, recorded and delayed deletions, and restore points.
     pub const RESTORE_POINTS: Self = Self(11);
     /// Adds the brokers' health and failure timeouts to heartbeats, and marks manual assignments.

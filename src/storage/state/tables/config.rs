@@ -54,9 +54,3 @@ impl TableConfig {
         }
     }
 }
-
-/// Returns whether a topic config belongs to tables.
-#[must_use]
-pub fn is_table_config(name: &str) -> bool {
-    name.starts_with("ottla.table.")
-}
