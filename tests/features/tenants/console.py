@@ -63,5 +63,8 @@ def crawl(admin: User) -> None:
         expect_in(visitor.get(path).text, admin.mark)
     expect_no("without a leader", "the list of healthy topics and views", visitor.get("/topics").text)
     expect("the status of the overview", visitor.get("/").status, 200)
-    visitor.post("/topics", "/produce", topic=admin.mark, partition="0", value="from the console")
+    record = {"topic": admin.mark, "partition": "0", "value": "from the console"}
+    # The topic's subject does not describe the record, so the console asks first.
+    (fingerprint,) = re.findall(r'name="fingerprint" value="([^"]+)"', visitor.post("/topics", "/produce", **record).text)
+    visitor.post("/topics", "/produce", fingerprint=fingerprint, **record)
     wait("the records", lambda: admin.read(admin.mark), [admin.mark, "from the console"])
