@@ -4,7 +4,7 @@
 //! - [`gate`] keeps the controller closed until the raise can go ahead, so that an older cluster
 //!   sees only a broker that is offline.
 //! - [`Migration`] then raises the version through the open controller.
-//! - [`peers`] asks the other brokers what they run, and [`obstacles`] decides from that.
+//! - [`peers`] asks the other brokers what they run, and [`mod@obstacles`] decides from that.
 
 pub(crate) mod gate;
 mod obstacles;

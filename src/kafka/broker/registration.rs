@@ -80,7 +80,7 @@ pub(super) enum RegisterError {
 /// The addresses of other brokers, as last read from the controller's state.
 #[derive(Default)]
 struct RegisteredAddresses {
-    /// The [`ClusterMetadata::brokers_version`] at which they were read.
+    /// The version of the registered brokers at which they were read.
     version: Option<RaftIndex>,
     addresses: BTreeMap<BrokerId, String>,
 }
