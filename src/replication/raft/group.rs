@@ -442,7 +442,8 @@ impl Group {
         }
     }
 
-    /// Like [`Group::run_on_shard`], for a task that ends by itself. A panic ends the broker.
+    /// Starts `task` on this group's shard, where it reaches the Raft core without waking a thread.
+    /// The task must not block, and must end by itself. A panic ends the broker.
     pub fn spawn_on_shard(
         &self,
         name: &'static str,

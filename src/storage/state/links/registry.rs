@@ -85,7 +85,7 @@ impl LinkRegistry {
         self.acls.get(link).into_iter().flatten()
     }
 
-    /// Like [`Self::owners_of`], for an ACL of the tenant with this namespace.
+    /// Iterates over the links that have added an ACL of the tenant with this namespace.
     pub fn owners_in(&self, namespace: &str, acl: &Acl) -> impl Iterator<Item = &str> {
         self.acls
             .iter()
