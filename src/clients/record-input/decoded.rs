@@ -15,6 +15,7 @@ use crate::options::Options;
 /// The maximum length of a line, row or value, far above the record size that brokers accept.
 pub const LINE_MAX_BYTES: usize = 128 << 20;
 const CHUNK_BYTES: usize = 64 << 10;
+pub(crate) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// A reader that decodes its input to UTF-8. Its error messages start with the line number.
 pub struct DecodingReader<R> {
@@ -203,6 +204,12 @@ fn advice(options: &Options) -> String {
         options.frontend.option("encoding utf-16le"),
         options.frontend.raw_input()
     )
+}
+
+/// Returns a line of text without its line ending, and without the byte-order mark that concatenated
+/// files leave at the start of a line.
+pub fn line_content(line: &[u8]) -> &[u8] {
+    strip_line_ending(line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line))
 }
 
 /// Strips the line ending from a line.

@@ -5,13 +5,12 @@
 
 use std::io::Read;
 
-use crate::decoded::{DecodingReader, LINE_MAX_BYTES, strip_line_ending};
+use crate::decoded::{BYTE_ORDER_MARK, DecodingReader, LINE_MAX_BYTES, strip_line_ending};
 use crate::options::{Frontend, Options};
 
 /// The maximum number of cells per row, far above spreadsheet and database limits. It bounds memory
 /// use, because even empty cells take memory.
 const CELLS_MAX: usize = 100_000;
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 #[derive(Debug, Default)]
 pub(crate) struct Row {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use axum::response::Response;
 use bytes::Bytes;
 use ottla_admin_client::serdes::Part;
-use ottla_record_input::decoded::to_utf_8;
+use ottla_record_input::decoded::{line_content, to_utf_8};
 use ottla_record_input::json::syntax_error;
 use ottla_record_input::table::Table;
 use ottla_record_input::{Converter, preview};
@@ -213,10 +213,7 @@ fn next_line<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = std::io::BufRead::skip_until(rest, b'\n')
         .ok()
         .filter(|it| *it > 0)?;
-    let line = whole[..length]
-        .strip_suffix(b"\n")
-        .unwrap_or(&whole[..length]);
-    Some(line.strip_suffix(b"\r").unwrap_or(line))
+    Some(line_content(&whole[..length]))
 }
 
 pub(crate) async fn handle(request: &Request, topic: &str) -> ApiResult<Response> {

@@ -14,7 +14,6 @@ mod shape;
 mod sink;
 mod structured;
 mod target;
-mod text;
 mod times;
 
 pub use args::Args;

@@ -77,6 +77,15 @@ fn only_the_start_that_migrates_needs_consent() {
 }
 
 #[test]
+fn a_blank_consent_accepts_nothing() {
+    let data = tempfile::tempdir().unwrap();
+    copy(&golden(WITHOUT_LEASE[0]), data.path());
+    let (code, log) = failed_start(data.path(), &["--migrate-accept", ""]);
+    assert_eq!(code, Some(1), "{log}");
+    assert!(log.contains("would claim its prefix"), "{log}");
+}
+
+#[test]
 fn an_unknown_effect_is_rejected_with_the_known_ones() {
     let data = tempfile::tempdir().unwrap();
     let (code, log) = failed_start(data.path(), &["--migrate-accept", "all"]);

@@ -39,7 +39,7 @@ fn each_body_format_becomes_records() {
         (
             "text/plain",
             "?format=lines",
-            b"one\ntwo\n",
+            b"one\r\n\xef\xbb\xbftwo\n",
             &[b"one", b"two"],
         ),
         ("application/octet-stream", "", b"\0\xff\n", &[b"\0\xff\n"]),

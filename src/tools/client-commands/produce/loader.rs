@@ -20,7 +20,6 @@ use super::input::{self, LineFormat};
 use super::lines::Lines;
 use super::sink::{Sink, TopicSink};
 use super::structured::input_error;
-use super::text::LineNormalizer;
 use super::times::TimestampWarnings;
 use crate::progress::Progress;
 use crate::record_json::ParsedRecord;
@@ -244,22 +243,17 @@ impl<'a, S: Sink> RecordLoader<'a, S> {
         let separator = self.keys.as_ref().map(|it| &*it.separator);
         let format = LineFormat::of(self.args, &self.converter, separator);
         let mut input = input::chunks(format, self.progress.clone());
-        let mut lines = Lines::default();
-        let mut text = (!self.args.raw).then(LineNormalizer::default);
+        let mut lines = Lines::new(self.args.raw);
         while let Some(chunk) = self.receive(&mut input).await? {
             match chunk {
                 Ok(chunk) => lines.push(&chunk)?,
                 Err(failure) => return Box::pin(self.flush_and_fail(failure)).await,
             }
             while let Some(line) = lines.next_line() {
-                let line = match &mut text {
-                    Some(text) => text.line(line),
-                    None => line,
-                };
                 self.add_line(&line).await?;
             }
         }
-        if let Some(line) = lines.rest() {
+        if let Some(line) = lines.rest()? {
             self.add_line(&line).await?;
         }
 
