@@ -254,12 +254,12 @@ impl Reader {
     }
 
     /// Reads the value of a tagged field whose tag and size have already been read. `read` cannot
-    /// read past the end of the field.
+    /// read past the end of the field. It is not generic, because every struct would get a copy.
     fn tagged(
         &mut self,
         tag: u32,
         size: usize,
-        read: &mut impl FnMut(&mut Self, u32) -> Result<bool, DecodeError>,
+        read: &mut dyn FnMut(&mut Self, u32) -> Result<bool, DecodeError>,
     ) -> Result<(), DecodeError> {
         if size > self.remaining() {
             return Err(DecodeError::Truncated {

@@ -107,26 +107,15 @@ impl Field {
         WireContext { nullable, ..at }
     }
 
-    /// Checks that the version can represent `value`, and writes it if the field exists in that
-    /// version and is not tagged.
+    /// Writes the value of a field that exists in this version, unless the field is tagged.
     #[inline]
     pub fn write_plain<T: Wire>(
         &self,
         value: &T,
-        is_default: impl FnOnce() -> bool,
         writer: &mut Writer,
         at: WireContext,
     ) -> Result<(), EncodeError> {
         let at = self.at(at);
-        if !self.is_in(at.version) {
-            return match self.ignorable || is_default() {
-                true => Ok(()),
-                false => Err(EncodeError::Field {
-                    field: self.name,
-                    version: at.version,
-                }),
-            };
-        }
         if !at.nullable && value.is_null() {
             return Err(EncodeError::Null {
                 field: self.name,
@@ -136,6 +125,18 @@ impl Field {
         match self.tag {
             None => value.write(writer, at),
             Some(_) => Ok(()),
+        }
+    }
+
+    /// Fails if the field, which this version lacks, has a value that must not be dropped.
+    #[inline]
+    pub fn check_absent(&self, has_value: bool, at: WireContext) -> Result<(), EncodeError> {
+        match has_value {
+            false => Ok(()),
+            true => Err(EncodeError::Field {
+                field: self.name,
+                version: at.version,
+            }),
         }
     }
 }
@@ -487,6 +488,15 @@ macro_rules! attribute {
     (or) => { Default::default() };
 }
 
+/// Expands to the block only if the field's attributes have a tag. Few do, and the block would be
+/// compiled for every field.
+#[macro_export]
+macro_rules! if_tagged {
+    ($block:block [tag $tag:literal] $($rest:tt)*) => { $block };
+    ($block:block [$($other:tt)*] $($rest:tt)*) => { $crate::wire::if_tagged!($block $($rest)*) };
+    ($block:block) => {};
+}
+
 /// Builds the `Field` descriptor from a field declaration.
 #[macro_export]
 macro_rules! field {
@@ -610,14 +620,14 @@ macro_rules! structure {
                 if at.flexible {
                     source.tags(|source, tag| {
                         // Avoid unused-variable warnings in structs that have no tagged fields.
-                        let _ = (&source, &mut message);
-                        $({
+                        let _ = (&source, tag, &mut message);
+                        $($crate::wire::if_tagged!({
                             const FIELD: Field = field!($field [$($range)+] $([$($attribute)+])*);
                             if FIELD.tag == Some(tag) && FIELD.is_in(at.version) {
                                 message.$field = Wire::read(source, FIELD.at(at))?;
                                 return Ok(true);
                             }
-                        })*
+                        } $([$($attribute)+])*);)*
                         Ok(false)
                     })?;
                 }
@@ -629,34 +639,34 @@ macro_rules! structure {
                 writer: &mut $crate::primitive::Writer,
                 at: $crate::primitive::WireContext,
             ) -> Result<(), $crate::primitive::EncodeError> {
-                use $crate::wire::{attribute, field, Field, Wire};
+                use $crate::wire::{attribute, field, Field};
                 let mut tagged = 0u32;
                 $({
                     const FIELD: Field = field!($field [$($range)+] $([$($attribute)+])*);
-                    let is_default = || -> bool {
+                    let is_in = FIELD.is_in(at.version);
+                    let is_compared = if is_in { FIELD.tag.is_some() } else { !FIELD.ignorable };
+                    let has_value = is_compared && {
                         let default: $type = attribute!(or $([$($attribute)+])*);
-                        self.$field == default
+                        self.$field != default
                     };
-                    FIELD.write_plain(&self.$field, is_default, writer, at)?;
-                    if FIELD.tag.is_some() && FIELD.is_in(at.version) && !is_default() {
-                        tagged += 1;
-                    }
+                    match is_in {
+                        true => FIELD.write_plain(&self.$field, writer, at),
+                        false => FIELD.check_absent(has_value, at),
+                    }?;
+                    tagged += u32::from(has_value);
                 })*
                 if at.flexible {
                     writer.varint(tagged);
                 }
-                if tagged == 0 {
-                    return Ok(());
-                }
-                $({
+                $($crate::wire::if_tagged!({
                     const FIELD: Field = field!($field [$($range)+] $([$($attribute)+])*);
                     if let Some(tag) = FIELD.tag && FIELD.is_in(at.version) {
                         let default: $type = attribute!(or $([$($attribute)+])*);
                         if self.$field != default {
-                            writer.tagged(tag, |writer| Wire::write(&self.$field, writer, FIELD.at(at)))?;
+                            writer.tagged(tag, |writer| $crate::wire::Wire::write(&self.$field, writer, FIELD.at(at)))?;
                         }
                     }
-                })*
+                } $([$($attribute)+])*);)*
                 Ok(())
             }
         }
@@ -693,4 +703,4 @@ macro_rules! structure {
     };
 }
 
-pub use {attribute, field, message, structure, throttle, versions};
+pub use {attribute, field, if_tagged, message, structure, throttle, versions};
