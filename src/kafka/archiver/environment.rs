@@ -137,9 +137,9 @@ impl Environment {
     }
 
     /// Commits the records that `decide` returns, unless it refuses.
-    pub(crate) async fn change<T>(
+    pub(crate) async fn change<T: Send>(
         &self,
-        decide: impl Fn(&ClusterMetadata) -> Result<(Vec<Record>, T), String>,
+        decide: impl Fn(&ClusterMetadata) -> Result<(Vec<Record>, T), String> + Sync,
     ) -> Result<T, ArchiveError> {
         self.controller
             .change(decide)

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ottla_base::ids::{
     BrokerId, PartitionId, PartitionIndex, ProducerId, RaftIndex, ReplicaId, Term, TopicId,
 };
@@ -31,7 +32,7 @@ use ottla_state::access::{Client, Operation};
 use ottla_state::group_config::GroupConfig;
 use ottla_state::groups::{AclIdentity, TopicInfo, Topics};
 use ottla_state::metadata::balance::BalancerInputs;
-use ottla_state::metadata::{ClusterMetadata, ClusterVersion, Record, record};
+use ottla_state::metadata::{ClusterMetadata, Record, record};
 use ottla_state::topic_config::{BrokerValues, TopicConfig, Values};
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, watch};
 use tokio::time::Instant;
@@ -131,9 +132,13 @@ pub enum ChangeError<E> {
     Unavailable(#[from] Unavailable),
 }
 
+/// Computes the records of a change, or returns `None` to refuse it.
+type Decide<'a> = dyn FnMut(&ClusterMetadata) -> Option<Vec<Record>> + Send + 'a;
+
 /// The outcome of one attempt at a change.
-enum ChangeAttempt<T> {
-    Applied(T),
+enum ChangeAttempt {
+    /// The change was applied or refused.
+    Done,
     NoLeader,
     /// The state changed concurrently and now has this version.
     Conflict(RaftIndex),
@@ -311,41 +316,59 @@ impl ControllerHandle {
     ///
     /// # Errors
     /// Fails if `decide` rejects the change or the controller is unavailable.
-    pub async fn change<T, E>(
+    pub async fn change<T: Send, E: Send>(
         &self,
-        decide: impl Fn(&ClusterMetadata) -> Result<(Vec<Record>, T), E>,
+        decide: impl Fn(&ClusterMetadata) -> Result<(Vec<Record>, T), E> + Sync,
     ) -> Result<T, ChangeError<E>> {
-        let (deadline, mut conflicts) = (
-            Instant::now() + self.node().timing().extend(LEADER_TIMEOUT),
-            0,
-        );
-        loop {
-            let backoff = match self.try_change(&decide).await? {
-                ChangeAttempt::Applied(value) => return Ok(value),
-                _ if Instant::now() >= deadline => return Err(Unavailable.into()),
-                ChangeAttempt::NoLeader => RETRY_BACKOFF,
-                ChangeAttempt::Conflict(version) => {
-                    conflicts += 1;
-                    conflict_backoff(conflicts - 1, (self.broker.0, version.0))
-                }
+        let mut decision = None;
+        let mut records = |metadata: &ClusterMetadata| {
+            let (records, decided) = match decide(metadata) {
+                Ok((records, value)) => (Some(records), Ok(value)),
+                Err(refusal) => (None, Err(refusal)),
             };
-            tokio::time::sleep(backoff).await;
-        }
+            decision = Some(decided);
+            records
+        };
+        self.change_records(&mut records).await?;
+        (decision.expect("the change was decided")).map_err(ChangeError::Refused)
+    }
+
+    /// Repeats a change until it is applied or refused. Boxed and not generic, so that it is
+    /// compiled once instead of for each caller.
+    fn change_records<'a>(
+        &'a self,
+        decide: &'a mut Decide<'_>,
+    ) -> BoxFuture<'a, Result<(), Unavailable>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + self.node().timing().extend(LEADER_TIMEOUT);
+            let mut conflicts = 0;
+            loop {
+                let backoff = match self.try_change(decide).await? {
+                    ChangeAttempt::Done => return Ok(()),
+                    _ if Instant::now() >= deadline => return Err(Unavailable),
+                    ChangeAttempt::NoLeader => RETRY_BACKOFF,
+                    ChangeAttempt::Conflict(version) => {
+                        conflicts += 1;
+                        conflict_backoff(conflicts - 1, (self.broker.0, version.0))
+                    }
+                };
+                tokio::time::sleep(backoff).await;
+            }
+        })
     }
 
     /// Makes one attempt at a change.
-    async fn try_change<T, E>(
-        &self,
-        decide: &impl Fn(&ClusterMetadata) -> Result<(Vec<Record>, T), E>,
-    ) -> Result<ChangeAttempt<T>, ChangeError<E>> {
+    async fn try_change(&self, decide: &mut Decide<'_>) -> Result<ChangeAttempt, Unavailable> {
         if self.leads() {
             let Some((order, term)) = self.begin().await else {
                 return Ok(ChangeAttempt::NoLeader);
             };
-            let (records, value) = self.read(decide).map_err(ChangeError::Refused)?;
+            let Some(records) = self.read(decide) else {
+                return Ok(ChangeAttempt::Done);
+            };
             if records.is_empty() {
                 return Ok(if self.leads() {
-                    ChangeAttempt::Applied(value)
+                    ChangeAttempt::Done
                 } else {
                     ChangeAttempt::NoLeader
                 });
@@ -354,9 +377,9 @@ impl ControllerHandle {
                 .commit(order, term, record::encode_entry(&records))
                 .await
             {
-                ChangeOutcome::Applied(_) => Ok(ChangeAttempt::Applied(value)),
+                ChangeOutcome::Applied(_) => Ok(ChangeAttempt::Done),
                 ChangeOutcome::NotLeader => Ok(ChangeAttempt::NoLeader),
-                _ => Err(Unavailable.into()),
+                _ => Err(Unavailable),
             };
         }
 
@@ -367,17 +390,16 @@ impl ControllerHandle {
             return Ok(ChangeAttempt::NoLeader);
         };
         if !self.wait_applied(newest).await {
-            return Err(Unavailable.into());
+            return Err(Unavailable);
         }
 
         // This broker's changes would conflict with each other, so they take turns. A change that
         // waits too long goes ahead anyway, because the one before it may have hit a failed leader.
         let _turn = tokio::time::timeout(TURN_TIMEOUT, self.forwarding.lock()).await;
         let (version, decided) = self.read(|controller| (controller.version(), decide(controller)));
-        let (records, value) = decided.map_err(ChangeError::Refused)?;
-        if records.is_empty() {
-            return Ok(ChangeAttempt::Applied(value));
-        }
+        let Some(records) = decided.filter(|it| !it.is_empty()) else {
+            return Ok(ChangeAttempt::Done);
+        };
         let outcome = tokio::select! {
             biased;
             outcome = calls::change(&link, version, record::encode_entry(&records)) => outcome,
@@ -385,12 +407,12 @@ impl ControllerHandle {
         };
         match outcome {
             Ok(ChangeOutcome::Applied(index)) if self.wait_applied(index).await => {
-                Ok(ChangeAttempt::Applied(value))
+                Ok(ChangeAttempt::Done)
             }
             Ok(ChangeOutcome::Conflict(newest)) => Ok(ChangeAttempt::Conflict(newest)),
             Ok(ChangeOutcome::NotLeader) => Ok(ChangeAttempt::NoLeader),
             Ok(ChangeOutcome::Applied(_) | ChangeOutcome::Unknown | ChangeOutcome::Full)
-            | Err(_) => Err(Unavailable.into()),
+            | Err(_) => Err(Unavailable),
         }
     }
 
@@ -506,14 +528,8 @@ impl ControllerHandle {
     /// # Errors
     /// Returns the id of a reachable broker that did not apply them in time.
     pub async fn confirm_durability(&self) -> Result<(), BrokerId> {
-        let (version, level) = self.read(|it| (it.durability_version(), it.cluster_version()));
-        let remote = async {
-            // Brokers of older cluster versions cannot be asked.
-            match level >= ClusterVersion::SECURITY {
-                true => self.await_peers(version).await,
-                false => Ok(false),
-            }
-        };
+        let version = self.read(ClusterMetadata::durability_version);
+        let remote = self.await_peers(version);
         let (local, remote) = tokio::join!(biased; self.confirm_reconciled(version), remote);
         let is_everywhere = local.then_some(()).ok_or(self.broker).and(remote)?;
         if is_everywhere {

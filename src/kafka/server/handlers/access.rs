@@ -63,9 +63,9 @@ pub(super) fn check_for_acls(call: &Call, operation: Operation) -> Result<(), Ap
 
 /// Runs `decide` on the latest controller state, commits the resulting changes and waits until
 /// every reachable broker has applied them.
-pub(super) async fn commit_access_changes<T>(
+pub(super) async fn commit_access_changes<T: Send>(
     call: &Call,
-    decide: impl Fn(&Access) -> Result<(Vec<AccessChange>, T), ApiError>,
+    decide: impl Fn(&Access) -> Result<(Vec<AccessChange>, T), ApiError> + Sync,
 ) -> Result<T, ApiError> {
     let decide = |controller: &ClusterMetadata| {
         if !call.namespace().is_empty() && controller.tenants().get(call.namespace()).is_none() {

@@ -255,7 +255,7 @@ pub(super) async fn change(
     call: &Call,
     (resource_type, name): (i8, &str),
     validate_only: bool,
-    decide: impl Fn(&ClusterMetadata, Resource) -> Result<Vec<Record>, ControllerError>,
+    decide: impl Fn(&ClusterMetadata, Resource) -> Result<Vec<Record>, ControllerError> + Sync,
 ) -> Result<Vec<String>, ApiError> {
     let changed = call.context.controller.change(|controller| {
         let resource = controller

@@ -113,9 +113,9 @@ fn user_of(call: &Call, kind: &str, name: &str) -> Result<String, ErrorCode> {
     Ok(name.to_owned())
 }
 
-async fn commit<T>(
+async fn commit<T: Send>(
     call: &Call,
-    decide: impl Fn(&ClusterMetadata) -> Result<(Vec<ClientChange>, T), ErrorCode>,
+    decide: impl Fn(&ClusterMetadata) -> Result<(Vec<ClientChange>, T), ErrorCode> + Sync,
 ) -> Result<T, ErrorCode> {
     let controller = &call.context.controller;
     let changed = controller.change(|metadata| {

@@ -141,7 +141,7 @@ async fn describe(call: &Call, name: &str) -> OttlaViewResponse {
 async fn commit(
     call: &Call,
     request: &OttlaViewRequest,
-    decide: impl Fn(&ClusterMetadata) -> Result<(Record, View), ApiError>,
+    decide: impl Fn(&ClusterMetadata) -> Result<(Record, View), ApiError> + Sync,
 ) -> Outcome {
     let controller = &call.context.controller;
     let changed = controller.change(|metadata| {

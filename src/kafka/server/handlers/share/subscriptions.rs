@@ -57,7 +57,7 @@ pub(super) async fn subscribe(
 pub(in crate::handlers) async fn unsubscribe(
     call: &Call,
     group: &Text,
-    matches: impl Fn(TopicId) -> bool,
+    matches: impl Fn(TopicId) -> bool + Sync,
 ) -> Result<Vec<TopicId>, QueueError> {
     let decide = |it: &ClusterMetadata| {
         let topics = it.queues().topics_of(group).filter(|topic| matches(*topic));
