@@ -96,9 +96,7 @@ impl Membership {
 
     fn joined(&self, metadata: &ClusterMetadata, broker: BrokerId) -> JoinOutcome {
         let replica = metadata.broker(broker).and_then(|it| it.controller);
-        let brokers = metadata.brokers();
-        let peers =
-            brokers.filter_map(|(id, it)| Some((id, it.endpoints.as_ref()?.cluster.clone())));
+        let peers = metadata.cluster_addresses();
         JoinOutcome::In {
             cluster_id: self.home.identity.cluster_id.clone(),
             controller: replica.map_or(BOOTSTRAP_INCARNATION, |it| it.incarnation),

@@ -619,9 +619,7 @@ impl Membership {
         let seen = self.met.lock().version;
         let changed = self.controller.read(|controller| {
             let version = Some(controller.brokers_version());
-            let others = controller.brokers().filter(|(id, _)| *id != self.broker);
-            let addresses = others
-                .filter_map(|(id, broker)| Some((id, broker.endpoints.as_ref()?.cluster.clone())));
+            let addresses = (controller.cluster_addresses()).filter(|(id, _)| *id != self.broker);
             (version > seen).then(|| RegisteredAddresses {
                 version,
                 addresses: addresses.collect(),

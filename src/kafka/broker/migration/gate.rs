@@ -7,7 +7,6 @@ use ottla_config::Config;
 use ottla_flush::blocking::on_disk;
 use ottla_log::disk::Lane;
 use ottla_log::journal::Journal;
-use ottla_rpc::Peer;
 use ottla_state::metadata::{ClusterMetadata, ClusterVersion};
 use tokio::sync::mpsc;
 
@@ -53,7 +52,7 @@ pub(crate) async fn pass(
     port.handler.wait_at_gate(requests);
     let mut waiting = WaitLogger::default();
     loop {
-        let peers = Peers::ask(&env.network, port, addresses(&metadata)).await;
+        let peers = Peers::ask(&env.network, port, metadata.cluster_addresses().collect()).await;
         if peers.has(PeerRelease::Migrated) {
             return Ok(false);
         }
@@ -80,10 +79,4 @@ async fn read_metadata(env: &Env, journal: &Journal) -> Result<ClusterMetadata, 
         read_controller(&*disk, &group)
     });
     Ok(read.await?.map(|it| it.metadata).unwrap_or_default())
-}
-
-fn addresses(metadata: &ClusterMetadata) -> Vec<Peer> {
-    let brokers = metadata.brokers();
-    let known = brokers.filter_map(|(id, it)| Some((id, it.endpoints.as_ref()?.cluster.clone())));
-    known.collect()
 }

@@ -263,14 +263,18 @@ async fn bootstrap_cluster(
         // On the bootstrapping broker, the directory's format version equals the initial cluster
         // version. If an older release has created the directory, a migration follows.
         let level = ClusterVersion(identity.format_version);
-        if !records.is_empty() && level >= ClusterVersion::OLDEST_SERVED {
+        if !records.is_empty() && level > ClusterVersion::FIRST {
             records.push(Record::LevelRaised { level });
-            records.extend(is_closed.then_some(Record::Access(AccessChange::Enforced(true))));
+            records.extend(
+                (is_closed && level >= ClusterVersion::SECURITY)
+                    .then_some(Record::Access(AccessChange::Enforced(true))),
+            );
             let ports = controller
                 .schemas()
                 .guarded(SchemaChange::DefaultPortsEnabled);
-            records.push(Record::Schema(ports));
-            records.push(HistoryChange::KeepDeleted(DEFAULT_KEEP_DELETED_MS).into());
+            records.extend((level >= ClusterVersion::SCHEMAS).then_some(Record::Schema(ports)));
+            let keep = HistoryChange::KeepDeleted(DEFAULT_KEEP_DELETED_MS);
+            records.extend((level >= ClusterVersion::RESTORE_POINTS).then_some(keep.into()));
         }
         Ok::<_, Infallible>((records, ()))
     };
@@ -292,10 +296,8 @@ async fn repair_controller_log(
     let me = config.broker.id;
     let known: Vec<_> = {
         let controller = opened.machine.lock();
-        let others = controller.brokers().filter(|(id, _)| *id != me);
-        others
-            .filter_map(|(_, broker)| Some(broker.endpoints.as_ref()?.cluster.clone()))
-            .collect()
+        let others = controller.cluster_addresses().filter(|(id, _)| *id != me);
+        others.map(|(_, address)| address).collect()
     };
     let mine = config
         .cluster

@@ -145,6 +145,11 @@ impl ClusterMetadata {
         self.brokers.iter().map(|(id, broker)| (*id, broker))
     }
 
+    /// Iterates over the inter-broker addresses of the brokers that have registered one.
+    pub fn cluster_addresses(&self) -> impl Iterator<Item = (BrokerId, String)> {
+        (self.brokers()).filter_map(|(id, it)| Some((id, it.endpoints.as_ref()?.cluster.clone())))
+    }
+
     /// Returns the number of registered brokers.
     #[must_use]
     pub fn broker_count(&self) -> usize {
