@@ -2,13 +2,12 @@
 
 use ottla_client::{Client, ClientError};
 use ottla_notation::times::{format_span, format_time};
-use ottla_protocol::api::ApiKey;
 use ottla_protocol::messages::admin::{BackupTopic, storage_action};
 use ottla_protocol::messages::{OttlaStorageRequest, OttlaStorageResponse};
 use ottla_state::metadata::names::is_internal;
 use serde_json::{Value, json};
 
-use crate::storage_status::{checked, outdated_broker, request};
+use crate::storage_status::{checked, request};
 
 /// The number of rows above which backups are grouped by hour, and then by day.
 const ROWS_MAX: usize = 26;
@@ -30,10 +29,6 @@ async fn describe(
     what: &str,
     request: OttlaStorageRequest,
 ) -> Result<OttlaStorageResponse, ClientError> {
-    let connection = client.any().await?;
-    if connection.version(ApiKey::OttlaStorage)? < 1 {
-        return Err(outdated_broker(connection.broker()));
-    }
     checked(what, client.call_any(&request).await?)
 }
 

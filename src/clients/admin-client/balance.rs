@@ -3,12 +3,9 @@
 use std::time::Duration;
 
 use ottla_client::{Client, ClientError};
-use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::{OttlaBalanceRequest, OttlaBalanceResponse};
 use tokio::time::Instant;
-
-use crate::storage_status::outdated_broker;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
@@ -17,10 +14,6 @@ pub async fn call_balancer(
     client: &mut Client,
     request: &OttlaBalanceRequest,
 ) -> Result<OttlaBalanceResponse, ClientError> {
-    let connection = client.any().await?;
-    if connection.version(ApiKey::OttlaBalance).is_err() {
-        return Err(outdated_broker(connection.broker()));
-    }
     let deadline = Instant::now() + client.timeout();
     loop {
         client.metadata(Some(&[]), false).await?;

@@ -44,7 +44,7 @@ pub(crate) fn probe_timeout(client: &Client) -> Duration {
 pub async fn avoid_degraded(client: &mut Client) -> Result<BTreeSet<i32>, ClientError> {
     client.metadata(Some(&[]), false).await?;
     let version = client.any().await?.version(ApiKey::OttlaDescribeHealth);
-    if !matches!(version, Ok(1..)) {
+    if version.is_err() {
         return Ok(BTreeSet::new());
     }
     let report = client.call_any(&BROKERS_ONLY).await?;
@@ -101,7 +101,7 @@ pub(crate) async fn probe_brokers(client: &mut Client, health: &mut Health) {
         }
         match timeout(limit, client.broker(*id)).await {
             Ok(Ok(connection)) => {
-                if matches!(connection.version(ApiKey::OttlaDescribeHealth), Ok(1..)) {
+                if connection.version(ApiKey::OttlaDescribeHealth).is_ok() {
                     requests.push((*id, PROBING));
                 }
             }

@@ -454,7 +454,7 @@ impl Health {
         let mut storage = String::new();
         if let Some(status) = &self.storage {
             storage += &format!("Storage     {}\n", status.line());
-            if status.reports_backups {
+            if !status.brokers.is_empty() {
                 storage += &format!("Backup      {}\n", restorable_text(status.restorable_ms()));
             }
         }

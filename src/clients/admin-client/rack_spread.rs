@@ -14,7 +14,7 @@ pub struct RackSpread {
 }
 
 impl RackSpread {
-    /// Returns `None` if no broker has a rack, or if the broker is too old to report the spread.
+    /// Returns `None` if no broker has a rack.
     pub(crate) fn of(response: &OttlaDescribeHealthResponse) -> Option<Self> {
         (response.rack_count > 0).then_some(Self {
             racks: response.rack_count,

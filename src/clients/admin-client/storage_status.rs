@@ -7,8 +7,6 @@ use ottla_base::printable::shown;
 use ottla_client::{Client, ClientError};
 use ottla_notation::times::{format_span, format_time};
 use ottla_notation::units::in_units;
-use ottla_protocol::api::ApiKey;
-use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::admin::{OverdueUpload, storage_action};
 use ottla_protocol::messages::{OttlaStorageRequest, OttlaStorageResponse};
 use serde_json::{Value, json};
@@ -25,8 +23,6 @@ pub struct StorageStatus {
     pub brokers: BTreeMap<i32, OttlaStorageResponse>,
     /// The errors of the other brokers.
     pub unknown: BTreeMap<i32, String>,
-    /// Whether all brokers that responded are new enough to report what can be restored.
-    pub reports_backups: bool,
 }
 
 // The responses have no floating-point fields.
@@ -69,15 +65,6 @@ pub fn checked(
     Ok(response)
 }
 
-/// Returns the error for a broker that supports only version 0 of the API.
-pub(crate) fn outdated_broker(broker: &str) -> ClientError {
-    ClientError::Refused {
-        what: format!("broker {broker}"),
-        code: ErrorCode::UNSUPPORTED_VERSION,
-        message: Some("its release is too old for this command or flag; upgrade it".to_owned()),
-    }
-}
-
 /// Says up to which time the backup is complete.
 pub fn restorable_text(restorable_ms: Option<i64>) -> String {
     match restorable_ms {
@@ -118,15 +105,6 @@ pub async fn fetch_storage(
             Ok(response) => drop(status.brokers.insert(id, response)),
             Err(error) => drop(status.unknown.insert(id, error.to_string())),
         }
-    }
-
-    status.reports_backups = !status.brokers.is_empty();
-    for id in status.brokers.keys() {
-        let version = client
-            .broker(*id)
-            .await
-            .and_then(|it| it.version(ApiKey::OttlaStorage));
-        status.reports_backups &= matches!(version, Ok(1..));
     }
     status
 }
@@ -303,7 +281,7 @@ impl StorageStatus {
             let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
             format!("{noun} {}: {problem}", ids.join(","))
         };
-        let unreported = self.unreported_part().filter(|_| self.reports_backups);
+        let unreported = self.unreported_part().filter(|_| !self.brokers.is_empty());
         brokers.into_iter().map(line).chain(unreported).collect()
     }
 
@@ -450,7 +428,6 @@ mod tests {
             (vec![part(9, true)], None, false),
         ] {
             let mut status = status(brokers);
-            status.reports_backups = true;
             assert_eq!(status.restorable_ms(), restorable_ms);
             assert_eq!(status.is_up_to_date(), is_up_to_date);
 

@@ -6,14 +6,11 @@ use crate::AdminError;
 use bytes::Bytes;
 use ottla_client::{Client, ClientError};
 use ottla_notation::value::shown;
-use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::OttlaTableRequest;
 pub use ottla_protocol::messages::table::TableAction;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-
-use crate::storage_status::outdated_broker;
 
 /// A broker may wait for the store and for other brokers, and then names the one that failed.
 const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_secs(90);
@@ -205,9 +202,6 @@ pub async fn call_for_json(
 ) -> Result<Bytes, AdminError> {
     let timeout = client.timeout().max(RESPONSE_TIMEOUT_MIN);
     let connection = client.any().await?;
-    if connection.version(ApiKey::OttlaTable).is_err() {
-        return Err(outdated_broker(connection.broker()).into());
-    }
     let response = connection.call(request, timeout).await?;
     let message = response.error_message.as_deref();
     let text = shown(message.unwrap_or_default());

@@ -18,8 +18,8 @@ use crate::configs::DESCRIBE_BATCH_SIZE;
 /// (KIP-516).
 const STRUCTS_FROM: i16 = 6;
 
-/// Returns why a topic must not be deleted or expanded, if it holds the state of groups. Brokers up
-/// to 0.2.0 accept both requests.
+/// Returns why a topic must not be deleted or expanded, if it holds the state of groups. Commands
+/// check this before they ask for confirmation.
 fn group_state_refusal(topic: &str) -> Option<String> {
     let groups = CoordinatorKind::Group;
     (topic == groups.topic()).then(|| groups.fixed_partitions_reason())

@@ -182,11 +182,9 @@ fn route(
         .ok_or_else(leaderless)
 }
 
-/// Returns whether a broker supports lock holders, and all else in OttlaAcknowledge version 1.
+/// Returns whether a broker supports lock holders, which Apache Kafka does not.
 pub(crate) fn has_lock_holders(connection: &Connection) -> bool {
-    connection
-        .version(ApiKey::OttlaAcknowledge)
-        .is_ok_and(|it| it >= 1)
+    connection.version(ApiKey::OttlaAcknowledge).is_ok()
 }
 
 /// Sends all requests, and then appends their responses. Returns the connection only on success,
@@ -197,18 +195,6 @@ pub(crate) async fn pipeline(
     patience: Duration,
     responses: &mut Vec<OttlaAcknowledgeResponse>,
 ) -> Result<Connection, ClientError> {
-    if !has_lock_holders(&connection)
-        && requests
-            .iter()
-            .any(|it| it.delay_ms >= 0 || it.reason.is_some())
-    {
-        let why = "This broker supports neither a delay nor a reason. Upgrade it, or omit them.";
-        return Err(connection.refused(
-            "acknowledgement",
-            ErrorCode::UNSUPPORTED_VERSION,
-            Some(why),
-        ));
-    }
     for request in requests {
         connection.send(request).await?;
     }

@@ -22,6 +22,7 @@ JSON_KEYS = {
     "cluster unsafe-recover": ("refounded", "gone", "left", "left_on", "whole"),
     "doctor": ("seen", "mend"),
     "repair": ("damage", "kept_as"),
+    "topic describe": ("note",),
 }
 """By the pattern of the command."""
 ALIASES = "deprecated aliases"

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use crate::AdminError;
 use ottla_client::{Client, ClientError, RETRY_PAUSE};
-use ottla_protocol::api::ApiKey;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::OttlaLinkRequest;
 use ottla_state::links::FailoverPlan;
@@ -15,7 +14,6 @@ use tokio::time::{Instant, sleep};
 
 use super::settings::Settings;
 use super::status::LinkStatus;
-use crate::storage_status::outdated_broker;
 
 /// A broker may wait for the source and for other brokers, and then names the one that failed.
 const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_secs(90);
@@ -133,9 +131,6 @@ async fn call<T: DeserializeOwned>(client: &mut Client, change: Vec<u8>) -> Resu
     let deadline = Instant::now() + timeout;
     loop {
         let connection = client.any().await?;
-        if connection.version(ApiKey::OttlaLink).is_err() {
-            return Err(outdated_broker(connection.broker()).into());
-        }
         let response = connection
             .call(&request, timeout.max(RESPONSE_TIMEOUT_MIN))
             .await?;

@@ -38,8 +38,6 @@ pub struct Settings {
     pub tenant: Option<String>,
 }
 
-impl Settings {}
-
 /// Regular expressions, each of which must match a whole name.
 pub struct Patterns(Vec<Regex>);
 

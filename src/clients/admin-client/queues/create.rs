@@ -105,8 +105,8 @@ pub async fn create_queue(client: &mut Client, new: &NewQueue) -> Result<Created
     set.extend(new.configs.clone());
     let source = latest_topic_configs(client, topic).await?;
     // Apache Kafka has no cluster version, and none of Ottla's configs.
-    let version = fetch_cluster_versions(client).await?.map(|it| it.now);
-    let is_new_group = version.is_some() && partitions.is_empty();
+    let is_ottla = fetch_cluster_versions(client).await?.is_some();
+    let is_new_group = is_ottla && partitions.is_empty();
 
     let mut created = CreatedQueue {
         existed: partitions.iter().any(|it| *it.topic == *topic),
@@ -121,7 +121,7 @@ pub async fn create_queue(client: &mut Client, new: &NewQueue) -> Result<Created
             quoted(&former)
         ));
     }
-    let mut defaults = Defaults::of(new, is_new_group, version.is_some() && source.is_none());
+    let mut defaults = Defaults::of(new, is_new_group, is_ottla && source.is_none());
     if !created.existed {
         defaults.group.push((OFFSET_RESET, "earliest"));
     }

@@ -87,7 +87,7 @@ pub async fn add_queue_warnings(client: &mut Client, health: &mut Health) {
         .any()
         .await
         .and_then(|it| it.version(ApiKey::OttlaDescribeQueues));
-    if health.is_stale || !version.is_ok_and(|it| it >= 1) {
+    if health.is_stale || version.is_err() {
         return;
     }
     let survey = survey_queues(client, &health.responsive_brokers()).await;

@@ -1,6 +1,6 @@
 //! The cluster-wide lock that lets one broker stop at a time.
 //!
-//! The lock is implemented as membership of a group, so it also works with older broker versions.
+//! The lock is implemented as membership of a group.
 //! The member advertises a single protocol, whose name is the broker's id and start time. The
 //! coordinator atomically rejects a member with a different protocol, replicates the membership,
 //! and expires it after the session timeout.

@@ -31,7 +31,7 @@ pub struct Args {
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
-    // Report a denial or an old broker as the command's error, and not once for each broker.
+    // Report a denial as the command's error, and not once for each broker.
     describe_any(&mut client).await?;
 
     let brokers = describe(&mut client).await?.brokers;
@@ -69,7 +69,7 @@ fn summary(status: &StorageStatus, ownership: &Ownership) -> String {
     let owner = ownership.text();
     let location = shown(status.location().unwrap_or("unknown"));
     let mut text = format!("Location  {location}\nOwner     {}\n", shown(&owner));
-    if status.reports_backups {
+    if !status.brokers.is_empty() {
         text += &format!("Backup    {}\n", restorable_text(status.restorable_ms()));
         text += &format!(
             "Deleted   {}\n",

@@ -32,7 +32,7 @@ pub(super) struct Cluster {
 
 pub(super) struct Peer {
     pub(super) id: i32,
-    /// The broker's version and clock skew, or `None` if its release is too old to report them.
+    /// The broker's version and clock skew, or `None` if it is not an Ottla broker.
     pub(super) report: Observation<Option<PeerReport>>,
 }
 

@@ -202,7 +202,7 @@ fn skew(peers: &[Peer]) -> Vec<Finding> {
 }
 
 fn versions(peers: &[Peer]) -> Vec<Finding> {
-    const UNKNOWN_VERSION: &str = "an unknown older version";
+    const UNKNOWN_VERSION: &str = "an unknown version";
     let (mut brokers, mut found) = (BTreeMap::<&str, Vec<String>>::new(), Vec::new());
     for Peer { id, report } in peers {
         match report {

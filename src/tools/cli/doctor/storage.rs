@@ -9,7 +9,6 @@ use ottla_bucket::{Bucket, contract};
 use ottla_bucket_backends::BrokerProcess;
 use ottla_client::Client;
 use ottla_config::{Config, Secret, StorageLocation};
-use ottla_protocol::api::ApiKey;
 
 use super::finding::{Check, Finding, Severity};
 use crate::host::{LocalBroker, User};
@@ -92,13 +91,7 @@ pub(super) async fn examine(
 /// Recommends `storage.keep_deleted` to a running cluster that has a store and has never set it.
 pub(super) async fn check_keep_deleted(client: &mut Client) -> Option<Finding> {
     let status = describe_any(client).await.ok()?;
-    let version = client
-        .any()
-        .await
-        .ok()?
-        .version(ApiKey::OttlaStorage)
-        .ok()?;
-    (version >= 1 && status.location.is_some() && status.keep_deleted_ms < 0).then(|| {
+    (status.location.is_some() && status.keep_deleted_ms < 0).then(|| {
         Check::ObjectStore.finding(
             Severity::Note,
             "storage.keep_deleted is not set, so deleting a topic also deletes its backup",

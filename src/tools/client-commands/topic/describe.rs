@@ -28,12 +28,6 @@ const SOURCES: [(i8, &str); 6] = [
     (6, "dynamic-broker-logger"),
 ];
 
-/// The prefix of Ottla-specific topic configs.
-const OWN_PREFIX: &str = "ottla.";
-/// The note shown for a compacted topic whose leaders run a version of Ottla without compaction.
-const NOT_COMPACTING: &str = "cleanup.policy=compact is set, but compaction is not running: every \
-                              record is kept, none is deleted by time";
-
 /// Show the size, rates, partitions, leaders, offsets and configs of topics.
 #[derive(Debug, clap::Args)]
 #[command(
@@ -137,22 +131,6 @@ async fn describe(client: &mut Client, name: &str) -> Result<TopicDescription, C
 }
 
 impl TopicDescription {
-    fn note(&self) -> Option<&'static str> {
-        let is_ottla = self
-            .configs
-            .iter()
-            .any(|config| config.name.starts_with(OWN_PREFIX));
-        let policy = self
-            .configs
-            .iter()
-            .find(|config| &config.name == "cleanup.policy");
-        let compacts = policy
-            .and_then(|config| config.value.as_deref())
-            .is_some_and(|value| value.contains("compact"));
-        (is_ottla && compacts && self.compaction.is_empty() && !self.topic.is_internal)
-            .then_some(NOT_COMPACTING)
-    }
-
     fn bounds(&self, partition: &MetadataResponsePartition) -> (i64, i64) {
         let offset = |found: &BTreeMap<i32, ListedOffset>| {
             found
@@ -180,12 +158,9 @@ impl TopicDescription {
         let topic = &self.topic;
         let name = topic.name.as_deref().unwrap_or_default();
         let (id, partitions, replicas) = (topic.topic_id, topic.partitions.len(), replicas(topic));
-        let note = self
-            .note()
-            .map_or_else(String::new, |note| format!("Note        {note}\n"));
         print_text(&format!(
             "Topic       {name}\nId          {id}\nPartitions  {partitions}\nReplicas    \
-             {replicas}\n{}{note}\n",
+             {replicas}\n{}\n",
             self.usage_lines()
         ))?;
 
@@ -262,7 +237,7 @@ impl TopicDescription {
                    "read_only": config.read_only, "sensitive": config.is_sensitive})
         };
         json!({"topic": self.topic.name.as_deref(), "id": self.topic.topic_id.to_string(),
-               "internal": self.topic.is_internal, "replication_factor": replicas(&self.topic), "note": self.note(),
+               "internal": self.topic.is_internal, "replication_factor": replicas(&self.topic),
                "partitions": self.topic.partitions.iter().map(partition).collect::<Vec<_>>(),
                "configs": self.configs.iter().map(config).collect::<Vec<_>>()})
     }
