@@ -204,13 +204,6 @@ impl ErrorCode {
     pub fn is_retriable(self) -> bool {
         self.row().is_some_and(|(_, again, _)| again != Retry::No)
     }
-
-    /// Returns whether a client should refresh its metadata before it retries.
-    #[must_use]
-    pub fn needs_metadata_refresh(self) -> bool {
-        self.row()
-            .is_some_and(|(_, again, _)| again == Retry::Elsewhere)
-    }
 }
 
 impl fmt::Display for ErrorCode {
@@ -237,10 +230,11 @@ mod tests {
 
     #[test]
     fn retriable_error_codes_match_kafka() {
+        let needs_refresh = |code: &ErrorCode| matches!(code.row(), Some((_, Retry::Elsewhere, _)));
         let retriable = |metadata: bool| -> Vec<i16> {
             let picked = ErrorCode::ALL
                 .iter()
-                .filter(|code| code.is_retriable() && code.needs_metadata_refresh() == metadata);
+                .filter(|code| code.is_retriable() && needs_refresh(code) == metadata);
             picked.map(|code| code.0).collect()
         };
         assert_eq!(

@@ -74,13 +74,12 @@ impl Leader<'_> {
     }
 
     /// Uploads one object with the first of the damaged `offsets`, which must be local. Returns the
-    /// offset at which the object ends, and whether the cluster version has allowed the repair.
-    pub(crate) async fn repair(&self, offsets: Range<i64>) -> Result<(i64, bool), ArchiveError> {
+    /// offset at which the object ends.
+    pub(crate) async fn repair(&self, offsets: Range<i64>) -> Result<i64, ArchiveError> {
         let _permit = self.environment.shared.pacing.admit().await;
         let (row, pages) = self.locate(&offsets).await?;
-        let is_repaired = !is_gap(&row) && self.upload_again(row).await?;
-        if is_repaired {
-            return Ok((row.end, is_repaired));
+        if !is_gap(&row) && self.upload_again(row).await? {
+            return Ok(row.end);
         }
 
         let (from, mut limits) = (Offset(offsets.start.max(row.first)), self.export_limits());
@@ -88,7 +87,7 @@ impl Leader<'_> {
         let export =
             move |log: &Log| log.export_entries(from, None, limits, &mut MarkerScan::default());
         let range = self.on_log(export).await?;
-        Ok((self.splice(row, &pages, range).await?, true))
+        self.splice(row, &pages, range).await
     }
 
     /// Puts an object without records in the place of the first of the lost `offsets`, so that

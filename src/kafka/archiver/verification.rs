@@ -341,15 +341,13 @@ impl Condition {
             self.repair_from = None;
             return Ok(());
         };
-        let (end, is_repaired) = leader.repair(offsets.clone()).await?;
+        let end = leader.repair(offsets.clone()).await?;
         self.repair_from = Some(end);
-        if is_repaired {
-            leader.environment.reader.forget_failures();
-            self.damage.remove(offsets.start..end);
-            self.needs_head |= leader.state().0.revision != state.revision;
-            let (partition, first) = (leader.replica.id(), offsets.start);
-            tracing::warn!(%partition, first, end, "uploaded records again, because the object store had lost them");
-        }
+        leader.environment.reader.forget_failures();
+        self.damage.remove(offsets.start..end);
+        self.needs_head |= leader.state().0.revision != state.revision;
+        let (partition, first) = (leader.replica.id(), offsets.start);
+        tracing::warn!(%partition, first, end, "uploaded records again, because the object store had lost them");
         Ok(())
     }
 }

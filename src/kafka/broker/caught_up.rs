@@ -20,8 +20,8 @@ use crate::remote_offsets::RemoteOffsets;
 /// How long after startup leaderless and offline partitions fail the check. They cannot catch up,
 /// and a single such partition must not take every broker out of a load balancer.
 const UNAVAILABLE_GRACE_PERIOD: Duration = Duration::from_secs(60);
-/// How long a leader may still list a restarted replica as in sync. Used only for leaders that run
-/// an older version and do not report their offsets.
+/// How long a leader may still list a restarted replica as in sync. Used only while the leader has
+/// not reported its offsets.
 const STALE_ISR_PERIOD: Duration = Duration::from_secs(3);
 
 pub(super) struct CatchUpCheck {

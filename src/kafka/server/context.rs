@@ -118,15 +118,8 @@ pub trait Loggers: Send + Sync + 'static {
 
 /// The cluster links, which run above the broker. Results are JSON.
 pub trait LinkApi: Send + Sync + 'static {
-    /// Returns the status of all links.
-    fn describe(&self) -> BoxFuture<'_, Vec<u8>>;
-    /// Like [`Self::describe`], but a tenant other than the default one gets only the links into it.
-    fn describe_in<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Vec<u8>> {
-        match namespace {
-            "" => self.describe(),
-            _ => Box::pin(async { b"[]".to_vec() }),
-        }
-    }
+    /// Returns the status of all links, or for a tenant other than the default one, of those into it.
+    fn describe<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Vec<u8>>;
     /// Carries out an operator's request, or returns why it is refused.
     fn change<'a>(
         &'a self,
@@ -187,7 +180,7 @@ pub struct Context {
     pub links: Arc<OnceLock<Weak<dyn LinkApi>>>,
     /// The Iceberg tables. Set by the program that starts them.
     pub tables: OnceLock<Weak<dyn TableApi>>,
-    /// The AMQP service, if this build has it.
+    /// The AMQP service. Set by the program that starts it.
     pub amqp: OnceLock<Weak<dyn crate::amqp::AmqpApi>>,
     /// What multiplexed connections hold.
     pub multiplex_slots: Arc<crate::multiplex_limits::Slots>,

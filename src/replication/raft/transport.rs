@@ -9,7 +9,7 @@
 //! - *Markers*: writes of transaction markers, which coordinator calls wait for.
 //!
 //! An *append stream* carries the pipelined replication sessions of many groups. Partitions use one
-//! framed connection per shard (`framed`), or for the controller the data connection.
+//! framed connection per shard (`framed`). The controller uses the data connection.
 //!
 //! The bytes in flight to a peer are bounded ([`link`]), and so are the bytes read from disk for
 //! it (`read_budget`). Sessions that are catching up have their own budget, so that they do not

@@ -89,7 +89,7 @@ pub fn hello_with<'a>(
     Box::pin(async move { Ok(hello_within(network, address, (me, None), timeout).await?.0) })
 }
 
-/// Like [`hello_with`], but also exchanges directory reports. An older broker returns none. One that
+/// Like [`hello_with`], but also exchanges directory reports. A release before 0.4.0 returns none. A broker that
 /// is still checking its own directory waits only half as long, because that delays its start.
 ///
 /// # Errors
@@ -320,8 +320,7 @@ pub fn quorum(link: &Link) -> BoxFuture<'_, Result<Option<Quorum>, CallFailed>> 
     })
 }
 
-/// Asks a broker for its disk use and, if `wants_replicas` is set, its largest replicas. Requires
-/// cluster version 12.
+/// Asks a broker for its disk use and, if `wants_replicas` is set, its largest replicas.
 ///
 /// # Errors
 /// Fails if the broker does not respond or cannot measure its disk.

@@ -132,12 +132,10 @@ pub trait MembershipHandler: Send + Sync + 'static {
     /// Records that a broker in `cluster` treats this broker as a member, although this broker has
     /// not joined any cluster.
     fn called(&self, cluster: &str);
-    /// Records that the broker that advertises `_address` has called from `_ip`.
-    fn record_caller(&self, _address: &str, _ip: std::net::IpAddr) {}
+    /// Records that the broker that advertises `address` has called from `ip`.
+    fn record_caller(&self, address: &str, ip: std::net::IpAddr);
     /// Serves the Kafka requests of another broker until the connection closes.
-    fn serve_tunnel(&self, _: ottla_net::Connection) -> BoxFuture<'_, ()> {
-        Box::pin(async {})
-    }
+    fn serve_tunnel(&self, connection: ottla_net::Connection) -> BoxFuture<'_, ()>;
     /// Handles a Hello request from another broker.
     fn hello(&self, from: Introduction) -> HelloResponse;
     /// Adds a broker to the cluster, or readmits a returning broker.
@@ -146,14 +144,15 @@ pub trait MembershipHandler: Send + Sync + 'static {
     fn compare_directories(
         &self,
         from: Introduction,
-        _report: DirectoryReport,
-    ) -> (HelloResponse, Option<DirectoryReport>) {
-        (self.hello(from), None)
-    }
+        report: DirectoryReport,
+    ) -> (HelloResponse, Option<DirectoryReport>);
     /// Like [`Self::join`], for a directory that has been registered before.
-    fn rejoin(&self, _: Introduction, _: Endpoints, _: Returning) -> BoxFuture<'_, JoinOutcome> {
-        Box::pin(async { JoinOutcome::Unavailable("it takes no directory back".to_owned()) })
-    }
+    fn rejoin(
+        &self,
+        from: Introduction,
+        endpoints: Endpoints,
+        returning: Returning,
+    ) -> BoxFuture<'_, JoinOutcome>;
     /// Commits an encoded metadata change that another broker computed from the state at `version`.
     fn change(&self, version: RaftIndex, entry: bytes::Bytes) -> BoxFuture<'_, ChangeOutcome>;
     /// Returns the applied index if this broker is the controller leader. The index covers all

@@ -16,7 +16,6 @@ use ottla_state::links::{Link, LinkChange, Mirror, MirrorPhase};
 use ottla_state::metadata::names::is_internal;
 use ottla_state::metadata::{ClusterMetadata, Record};
 
-use crate::added_partitions::AddedPartitions;
 use crate::error::{Error, Result};
 use crate::profiles::Profiles;
 use crate::runtime::LinkRuntime;
@@ -29,7 +28,6 @@ pub(crate) struct Environment {
     pub(crate) network: Arc<dyn Network>,
     pub(crate) profiles: Box<dyn Profiles>,
     pub(crate) runtimes: Mutex<BTreeMap<String, Arc<LinkRuntime>>>,
-    pub(crate) added_partitions: AddedPartitions,
 }
 
 /// A copy of a mirror's metadata.

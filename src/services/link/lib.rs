@@ -3,7 +3,6 @@
 //! Every broker runs a `fetch` for the partitions that it leads. The controller leader runs the
 //! `driver`, which calls `sync` and `promotion`. `requests` handles the operator's commands.
 
-mod added_partitions;
 mod driver;
 mod environment;
 mod error;

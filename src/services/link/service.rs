@@ -34,7 +34,6 @@ impl Links {
             network,
             profiles,
             runtimes: Default::default(),
-            added_partitions: Default::default(),
         });
         let weak = Arc::downgrade(&environment);
         context.links.get_or_init(|| weak.clone() as _);
@@ -91,9 +90,6 @@ fn changed_partitions(
                 .any(|it| it.phase() != MirrorPhase::Mirroring || !it.earlier_groups().is_empty());
         (scope, is_promoting)
     });
-    environment
-        .added_partitions
-        .update(&environment.context, &scope);
     let (runtimes, mut changed) = (environment.runtimes.lock().clone(), BTreeSet::new());
     for runtime in runtimes.values() {
         changed.extend(runtime.tracker.ids_in(&scope));
@@ -154,11 +150,7 @@ async fn reconcile(
 }
 
 impl LinkApi for Environment {
-    fn describe(&self) -> BoxFuture<'_, Vec<u8>> {
-        self.describe_in("")
-    }
-
-    fn describe_in<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Vec<u8>> {
+    fn describe<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Vec<u8>> {
         Box::pin(async move {
             self.context.controller.catch_up().await;
             let mut links: Vec<Link> = self.read(|it| it.links().iter().cloned().collect());

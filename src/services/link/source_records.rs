@@ -269,7 +269,6 @@ pub(crate) fn is_added(environment: &Environment, id: PartitionId) -> bool {
         Some(record.initial_partitions).filter(|it| *it > 0)
     });
     initial.is_some_and(|count| id.partition.0.unsigned_abs() >= count)
-        || environment.added_partitions.contains(id)
 }
 
 /// Adds what the records say to a status.

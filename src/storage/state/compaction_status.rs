@@ -1,10 +1,9 @@
 //! The compaction status of a partition, as reported to operators.
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 /// A partition's compaction status as of the leader's last check.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct CompactionStatus {
     /// The total size of the partition's segments.
     pub size_bytes: u64,

@@ -1,5 +1,4 @@
-//! The replicated state of Iceberg tables (decision 49). Every build has it, with or without the
-//! ability to write tables.
+//! The replicated state of Iceberg tables (decision 49).
 
 mod config;
 mod progress;

@@ -95,8 +95,7 @@ impl Reassignment {
     }
 
     /// Transfers a group's leadership to a broker with free space, and returns whether it
-    /// succeeded. Brokers on older releases are skipped, because they do not report their free
-    /// space and would transfer the leadership back.
+    /// succeeded.
     async fn transfer_to_broker_with_space(&self, group: &Group) -> bool {
         let mut targets = group.others();
         targets.retain(|replica| self.node.full_disks.get(replica.broker) == Some(false));

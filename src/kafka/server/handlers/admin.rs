@@ -146,7 +146,7 @@ pub async fn compact_topic(
         .check_topic(Operation::AlterConfigs, &request.topic)
         .map_err(denied);
     let result =
-        allowed.and_then(|()| compaction::request_compaction(&call.context, &request.topic, false));
+        allowed.and_then(|()| compaction::request_compaction(&call.context, &request.topic));
     let (error_code, error_message) = alter::into_result(call, result);
     OttlaCompactTopicResponse {
         error_code,

@@ -34,7 +34,7 @@ pub(super) fn led_replicas(
         .filter(|it| it.term().is_some() && it.is_compacted())
 }
 
-pub(super) fn request_compaction(context: &Context, topic: &str, validate_only: bool) -> Outcome {
+pub(super) fn request_compaction(context: &Context, topic: &str) -> Outcome {
     let unknown = || {
         (
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -49,7 +49,7 @@ pub(super) fn request_compaction(context: &Context, topic: &str, validate_only: 
     } else {
         replicas
             .iter()
-            .filter(|it| !validate_only && it.group().term().is_some())
+            .filter(|it| it.group().term().is_some())
             .for_each(|it| it.request_cleaning());
         return Ok(());
     };

@@ -28,7 +28,7 @@ async fn run(call: &Call, change: &[u8]) -> Result<Vec<u8>, ApiError> {
     });
     if change.is_empty() {
         call.check_cluster(Operation::Describe).map_err(denied)?;
-        return Ok(links?.describe_in(call.namespace()).await);
+        return Ok(links?.describe(call.namespace()).await);
     }
 
     call.check_operator(Operation::Alter).map_err(denied)?;

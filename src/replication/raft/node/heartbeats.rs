@@ -242,13 +242,10 @@ impl Node {
                     }
                 }
             }
-            Ok(Err(status)) => {
-                link.heartbeat_refused(&status);
-                match status.code() {
-                    tonic::Code::FailedPrecondition => self.log_foreign_broker(to, &status),
-                    _ => tracing::debug!(peer = to.0, %status, "heartbeat failed"),
-                }
-            }
+            Ok(Err(status)) => match status.code() {
+                tonic::Code::FailedPrecondition => self.log_foreign_broker(to, &status),
+                _ => tracing::debug!(peer = to.0, %status, "heartbeat failed"),
+            },
             Err(_) => {}
         }
     }

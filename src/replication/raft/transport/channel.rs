@@ -20,9 +20,9 @@ use ottla_net::{BoxFuture, Connection, Network, Reader};
 use tokio::runtime::Handle;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, timeout};
+use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::{Ascii, MetadataValue};
-use tonic::{Code, Status};
 
 use super::disconnects::{Ended, Watched};
 use super::framed::FramedConnection;
@@ -153,18 +153,6 @@ impl Channel {
         }
     }
 
-    /// Drops the connection if Hello could not verify it, because it may have reached an older
-    /// broker in another cluster.
-    pub(super) fn reject_if_unverified(&self, refusal: &Status) {
-        let mut attempt = self.0.attempt.lock();
-        if attempt
-            .as_ref()
-            .is_some_and(|it| matches!(it.get(), Some(Ok(sender)) if !sender.is_verified))
-        {
-            *attempt = Some(failed_attempt(backing_off(refusal.clone())));
-        }
-    }
-
     /// Returns the current connection attempt, or starts a new one. An attempt runs in its own task
     /// because callers may time out before it completes.
     fn attempt(&self) -> Attempt {
@@ -251,23 +239,21 @@ impl Destination {
         // The task ends when the connection closes, which happens when the last sender is dropped.
         tokio::spawn(driver);
 
-        let mut sender = Sender {
+        let sender = Sender {
             inner,
             origin: self.origin.clone(),
-            is_verified: true,
         };
         if let Some(expected) = self
             .broker
             .filter(|_| !self.flaws.has(Flaw::PeerNotVerified))
         {
-            sender.is_verified = self.verify(sender.clone(), expected).await?;
+            self.verify(sender.clone(), expected).await?;
         }
         Ok(sender)
     }
 
-    /// Checks the broker's identity. Returns `false` if the broker does not support Hello on this
-    /// connection.
-    async fn verify(&self, sender: Sender, expected: BrokerId) -> Result<bool, Failed> {
+    /// Checks the broker's identity.
+    async fn verify(&self, sender: Sender, expected: BrokerId) -> Result<(), Failed> {
         // An introduction without a cluster id tells the peer only where this broker calls from.
         let own = self.network.hints().map(|it| it.own_address().to_owned());
         let me = proto::Introduction {
@@ -286,17 +272,12 @@ impl Destination {
             MembershipClient::new(sender).hello(request),
         )
         .await;
-        let found = match reply
+        let reply = reply
             .map_err(|_| Status::unavailable("the broker did not respond to the Hello request"))?
-        {
-            Ok(reply) => reply.into_inner().me.ok_or_else(|| {
-                Status::unavailable("the Hello response does not identify the broker")
-            })?,
-            // An older broker serves only heartbeats on the heartbeat connection. Each heartbeat
-            // response identifies its sender instead.
-            Err(status) if status.code() == Code::Unimplemented => return Ok(false),
-            Err(status) => return Err(backing_off(status)),
-        };
+            .map_err(backing_off)?;
+        let found = (reply.into_inner().me).ok_or_else(|| {
+            Status::unavailable("the Hello response does not identify the broker")
+        })?;
         if !found.cluster_id.is_empty() && found.cluster_id.as_bytes() != self.cluster.as_bytes() {
             let why = format!(
                 "this broker belongs to cluster {}, not {:?}",
@@ -305,7 +286,7 @@ impl Destination {
             return Err(backing_off(Status::failed_precondition(why)));
         }
         if found.broker == expected.0 {
-            Ok(true)
+            Ok(())
         } else {
             Err(self.wrong_broker(BrokerId(found.broker)))
         }
@@ -371,7 +352,6 @@ impl tower::Service<Request<Body>> for Channel {
 struct Sender {
     inner: SendRequest<Body>,
     origin: Uri,
-    is_verified: bool,
 }
 
 impl tower::Service<Request<Body>> for Sender {

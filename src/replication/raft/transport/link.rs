@@ -289,12 +289,6 @@ impl Link {
         self.beats.reject(found);
     }
 
-    /// Handles a rejected heartbeat by dropping the connection if it is unverified, because a wrong
-    /// broker could reject heartbeats forever.
-    pub(crate) fn heartbeat_refused(&self, refusal: &tonic::Status) {
-        self.beats.reject_if_unverified(refusal);
-    }
-
     /// Returns a client for records and snapshots.
     pub(super) fn data(&self) -> ReplicationClient<Channel> {
         let client = ReplicationClient::new(self.data.clone());

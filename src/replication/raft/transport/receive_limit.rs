@@ -66,10 +66,9 @@ impl ReceiveLimit {
         let mut asked = pin!(async {
             let _turn = self.asking.acquire().await;
             while self.may_apply() {
-                match ask().await.map_err(|status| status.code()) {
+                match ask().await {
                     Ok(true) => return self.was_limited.store(true, Ordering::Relaxed),
-                    // A peer of an older release has no limit.
-                    Ok(false) | Err(tonic::Code::Unimplemented) => {
+                    Ok(false) => {
                         self.was_limited.store(false, Ordering::Relaxed);
                         *self.unlimited_until.lock() = Some(Instant::now() + UNLIMITED_FOR);
                     }
@@ -115,7 +114,7 @@ mod tests {
             vec![failure()],
             vec![Ok(true)],
             vec![failure(), failure(), Ok(true)],
-            vec![failure(), Err(Status::unimplemented("rolled back"))],
+            vec![failure(), Ok(false)],
             vec![],
         ] {
             let replies = RefCell::new(replies.into_iter());

@@ -83,8 +83,7 @@ impl ClusterMetadata {
 
     fn mark(&self, topic: TopicId, first: i32, count: usize) -> Option<Record> {
         let change = BalancerChange::Marked(topic, first..first + i32::try_from(count).ok()?);
-        self.has_balancer_settings()
-            .then_some(Record::Balancer(change))
+        Some(Record::Balancer(change))
     }
 
     pub(super) fn has_balancer_settings(&self) -> bool {

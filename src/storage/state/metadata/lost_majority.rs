@@ -237,15 +237,17 @@ impl ClusterMetadata {
         is_doomed.then(|| group.into_iter().filter(is_left).collect())
     }
 
-    /// Returns the records that recover each listed partition from the given replica after a quorum
-    /// loss. A partition is skipped unless that replica is still one of its survivors.
-    #[must_use]
-    pub fn decide_force_recovery(&self, partitions: &[(PartitionId, ReplicaId)]) -> Vec<Record> {
+    #[cfg(test)]
+    pub(crate) fn decide_force_recovery(
+        &self,
+        partitions: &[(PartitionId, ReplicaId)],
+    ) -> Vec<Record> {
         self.decide_recovery(partitions, &BTreeMap::new())
     }
 
-    /// Like [`Self::decide_force_recovery`], but also accepts the `stalled` reassignments, each
-    /// with the voter sets in the replica's log.
+    /// Returns the records that recover each listed partition from the given replica after a quorum
+    /// loss. A partition is skipped unless that replica is still one of its survivors. `stalled` has
+    /// the stalled reassignments, each with the voter sets in the replica's log.
     #[must_use]
     pub fn decide_recovery(
         &self,

@@ -13,7 +13,7 @@ use super::state::ClusterMetadata;
 use super::storage::{
     DeletedTopic, DirectoryOrigin, HistoryChange, StorageChange, StorageState, TopicChange,
 };
-use crate::topic_config::tiering::{self};
+use crate::topic_config::tiering;
 use crate::topic_config::{InvalidConfig, Values, parts};
 
 fn invalid(why: impl Into<String>) -> ControllerError {
