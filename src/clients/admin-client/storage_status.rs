@@ -401,6 +401,7 @@ mod tests {
             location: location.map(Into::into),
             problems: problems.iter().map(|it| (*it).into()).collect(),
             tiered_bytes: 2048,
+            has_metadata: true,
             ..Default::default()
         }
     }

@@ -26,7 +26,7 @@ use crate::{Credentials, read_frame};
 #[derive(Default)]
 struct MockCluster {
     ports: Vec<u16>,
-    acknowledge_version: i16,
+    is_ottla: bool,
     /// The leader of each partition.
     leaders: Mutex<Vec<i32>>,
     /// While this is set, broker 1 does not respond to fetches.
@@ -36,7 +36,7 @@ struct MockCluster {
 }
 
 impl MockCluster {
-    async fn start(leaders: &[i32], acknowledge_version: i16) -> (Arc<Self>, ShareConsumer) {
+    async fn start(leaders: &[i32], is_ottla: bool) -> (Arc<Self>, ShareConsumer) {
         let bind = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
         let listeners = [bind().await, bind().await];
         let cluster = Arc::new(Self {
@@ -44,7 +44,7 @@ impl MockCluster {
                 .iter()
                 .map(|it| it.local_addr().unwrap().port())
                 .collect(),
-            acknowledge_version,
+            is_ottla,
             leaders: Mutex::new(leaders.to_vec()),
             ..Self::default()
         });
@@ -115,15 +115,18 @@ impl MockCluster {
             (ApiKey::ShareGroupHeartbeat, 1),
             (ApiKey::ShareFetch, 2),
             (ApiKey::ShareAcknowledge, 2),
-            (ApiKey::OttlaAcknowledge, self.acknowledge_version),
         ];
-        let keys = apis.map(|(api, max_version)| ApiVersion {
-            api_key: api.key(),
-            min_version: 0,
-            max_version,
-        });
+        let own = self.is_ottla.then_some((ApiKey::OttlaAcknowledge, 1));
+        let keys = apis
+            .into_iter()
+            .chain(own)
+            .map(|(api, max_version)| ApiVersion {
+                api_key: api.key(),
+                min_version: 0,
+                max_version,
+            });
         ApiVersionsResponse {
-            api_keys: keys.into(),
+            api_keys: keys.collect(),
             ..Default::default()
         }
     }
@@ -184,7 +187,7 @@ fn one_record(partition: usize) -> ShareFetchResponse {
 
 #[tokio::test]
 async fn an_offline_partition_is_skipped_until_it_has_a_leader() {
-    let (cluster, mut consumer) = MockCluster::start(&[-1, 0], 1).await;
+    let (cluster, mut consumer) = MockCluster::start(&[-1, 0], true).await;
     assert_eq!(consumer.poll(1).await.unwrap()[0].partition, 1);
     assert!(consumer.take_skipped().is_some());
 
@@ -194,7 +197,7 @@ async fn an_offline_partition_is_skipped_until_it_has_a_leader() {
 
 #[tokio::test]
 async fn a_hung_broker_is_skipped_and_its_late_records_are_undone() {
-    let (cluster, mut consumer) = MockCluster::start(&[1, 0], 1).await;
+    let (cluster, mut consumer) = MockCluster::start(&[1, 0], true).await;
     cluster.is_hung.send_replace(true);
     assert_eq!(consumer.poll(1).await.unwrap()[0].partition, 1);
 
@@ -208,7 +211,7 @@ async fn a_hung_broker_is_skipped_and_its_late_records_are_undone() {
 
 #[tokio::test]
 async fn an_acknowledgement_follows_its_lock_to_the_new_leader() {
-    let (cluster, mut consumer) = MockCluster::start(&[0], 1).await;
+    let (cluster, mut consumer) = MockCluster::start(&[0], true).await;
     let records = consumer.poll(1).await.unwrap();
     cluster.leaders.lock()[0] = -1;
     consumer.next_renewal = Some(Instant::now());
@@ -227,7 +230,7 @@ async fn an_acknowledgement_follows_its_lock_to_the_new_leader() {
 
 #[tokio::test]
 async fn an_offline_partition_fails_only_its_own_acknowledgements() {
-    let (_cluster, mut consumer) = MockCluster::start(&[-1, 0, 1], 1).await;
+    let (_cluster, mut consumer) = MockCluster::start(&[-1, 0, 1], true).await;
     let request = |index| OttlaAcknowledgeRequest {
         partition_index: index % 3,
         ..Default::default()
@@ -242,8 +245,8 @@ async fn an_offline_partition_fails_only_its_own_acknowledgements() {
 }
 
 #[tokio::test]
-async fn an_older_broker_gets_a_release_in_the_session_for_an_undo() {
-    let (cluster, mut consumer) = MockCluster::start(&[0], 0).await;
+async fn apache_kafka_gets_a_release_in_the_session_for_an_undo() {
+    let (cluster, mut consumer) = MockCluster::start(&[0], false).await;
     let records = consumer.poll(1).await.unwrap();
     assert_eq!(records[0].lock_holder(), None);
     consumer.undo(&records).await.unwrap();

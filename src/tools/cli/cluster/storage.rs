@@ -126,6 +126,7 @@ mod tests {
         let broker = OttlaStorageResponse {
             location: Some("s3://b/p".into()),
             problems: vec!["backup: \x1b[2K".into()],
+            has_metadata: true,
             ..Default::default()
         };
         let status = StorageStatus {
@@ -135,7 +136,8 @@ mod tests {
         assert_eq!(
             summary(&status, &Ownership::OwnedBy("a\nb".to_owned())),
             "Location  s3://b/p\nOwner     cluster a\\nb; this cluster only reads the \
-             prefix\nProblem   broker 1: backup: \\u{1b}[2K\n\n"
+             prefix\nBackup    the restorable time is unknown\nDeleted   not kept \
+             (storage.keep_deleted is not set)\nProblem   broker 1: backup: \\u{1b}[2K\n\n"
         );
     }
 }
