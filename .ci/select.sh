@@ -43,7 +43,7 @@ done < <(grep -v -e '^#' -e '^ *$' -e '^shard ' .ci/stages.txt)
 # `changed_files RANGE PATH...` prints the changed files below these paths. A moved file counts at both of its places.
 changed_files() {
   if [[ $1 == *..* ]]; then
-    git log --format= --name-only --no-renames --full-history "$1" -- "${@:2}"
+    git log --format= --name-only --no-renames --full-history --diff-merges=combined "$1" -- "${@:2}"
   else
     git diff --name-only --no-renames --merge-base "$1" -- "${@:2}" &&
       git ls-files --others --exclude-standard -- "${@:2}"
