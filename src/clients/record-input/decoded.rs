@@ -94,12 +94,10 @@ impl<R: Read> DecodingReader<R> {
         Ok(&self.text[self.taken..])
     }
 
-    /// Consumes and returns the buffered text, for input in which only LF ends a line. The result is
-    /// empty at the end of the input.
+    /// Consumes and returns the buffered text. The result is empty at the end of the input.
     pub fn read_chunk(&mut self) -> Result<Vec<u8>, String> {
         let text = self.fill()?.to_vec();
-        self.line += text.iter().filter(|byte| **byte == b'\n').count() as u64;
-        self.taken += text.len();
+        self.consume(text.len());
         Ok(text)
     }
 
@@ -128,7 +126,7 @@ impl<R: Read> DecodingReader<R> {
         let (before, line) = (out.len(), self.line);
         loop {
             let text = self.fill()?;
-            let end = text.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
+            let end = find_line_end(text);
             let length = end.map_or(text.len(), |end| end + 1);
             if out.len() + length > max {
                 return Err(format!(
@@ -206,10 +204,15 @@ fn advice(options: &Options) -> String {
     )
 }
 
-/// Returns a line of text without its line ending, and without the byte-order mark that concatenated
-/// files leave at the start of a line.
-pub fn line_content(line: &[u8]) -> &[u8] {
-    strip_line_ending(line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line))
+/// Returns the position of the first line ending. As in Kafka's console producer, LF, CR LF and CR
+/// each end a line.
+pub fn find_line_end(text: &[u8]) -> Option<usize> {
+    memchr::memchr2(b'\n', b'\r', text)
+}
+
+/// Strips the byte-order mark that concatenated files leave at the start of a line.
+pub fn strip_byte_order_mark(line: &[u8]) -> &[u8] {
+    line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line)
 }
 
 /// Strips the line ending from a line.

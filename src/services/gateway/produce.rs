@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use axum::response::Response;
 use bytes::Bytes;
 use ottla_admin_client::serdes::Part;
-use ottla_record_input::decoded::{line_content, to_utf_8};
+use ottla_record_input::decoded::{find_line_end, strip_byte_order_mark, to_utf_8};
 use ottla_record_input::json::syntax_error;
 use ottla_record_input::table::Table;
 use ottla_record_input::{Converter, preview};
@@ -86,10 +86,8 @@ impl BodyReader<'_> {
     async fn push_json(&mut self, text: Bytes) -> ApiResult<()> {
         serde_json::from_slice::<&RawValue>(&text).map_err(|error| {
             let is_line = matches!(self.converter.notes.place, Some(("line", _)));
-            let advice = match is_line && (error.is_eof() || text.contains(&b'\r')) {
-                true => {
-                    "; NDJSON needs one whole value on each line, and LF or CR LF between lines"
-                }
+            let advice = match is_line && error.is_eof() {
+                true => "; NDJSON needs one whole value on each line",
                 false => "",
             };
             ApiError::bad_request(format!(
@@ -208,12 +206,12 @@ impl BodyReader<'_> {
 
 /// Takes the next line from `rest`, without its line ending.
 fn next_line<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let whole = *rest;
-    // `skip_until` searches a word at a time.
-    let length = std::io::BufRead::skip_until(rest, b'\n')
-        .ok()
-        .filter(|it| *it > 0)?;
-    Some(line_content(&whole[..length]))
+    if rest.is_empty() {
+        return None;
+    }
+    let (line, after) = rest.split_at(find_line_end(rest).unwrap_or(rest.len()));
+    *rest = (after.strip_prefix(b"\r\n").or(after.get(1..))).unwrap_or_default();
+    Some(strip_byte_order_mark(line))
 }
 
 pub(crate) async fn handle(request: &Request, topic: &str) -> ApiResult<Response> {

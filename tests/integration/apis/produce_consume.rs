@@ -85,7 +85,7 @@ fn produce_strips_bom_and_crlf_unless_raw() {
     output_text(
         server.address(),
         &["produce", "windows", "-K", ":"],
-        b"\xef\xbb\xbfa:1\nb:2\r\n\xef\xbb\xbfc:3\r\n",
+        b"\xef\xbb\xbfa:1\nb:2\r\xef\xbb\xbfc:3\r\n",
     );
     assert_eq!(records(&server, "windows"), ["1:a=1", "1:b=2", "1:c=3"]);
     output_text(

@@ -23,7 +23,12 @@ fn each_body_format_becomes_records() {
             &[br#"{"a": 1.50}"#],
         ),
         ("application/cloudevents+json", "", b"[1, 2]", &[b"[1, 2]"]),
-        (NDJSON, "", b"{\"a\":1}\r\n\n2", &[br#"{"a":1}"#, b"2"]),
+        (
+            NDJSON,
+            "",
+            b"{\"a\":1}\r\n\n2\r3",
+            &[br#"{"a":1}"#, b"2", b"3"],
+        ),
         (
             "text/csv; charset=utf-8",
             "",
@@ -39,8 +44,8 @@ fn each_body_format_becomes_records() {
         (
             "text/plain",
             "?format=lines",
-            b"one\r\n\xef\xbb\xbftwo\n",
-            &[b"one", b"two"],
+            b"one\r\n\xef\xbb\xbftwo\rthree\n",
+            &[b"one", b"two", b"three"],
         ),
         ("application/octet-stream", "", b"\0\xff\n", &[b"\0\xff\n"]),
         (

@@ -42,6 +42,7 @@ fn produce_refuses_an_encoding_or_a_separator_that_it_would_not_apply_to_text() 
     for (flags, named) in [
         ("--file - --encoding windows-1252", "--encoding"),
         ("-K \\xa7 --encoding windows-1252", "--raw"),
+        ("-K \\r", "--raw"),
     ] {
         let (code, _, said) = preview(&broker, flags, b"k\xa7v\n");
         assert!(code == 2 && said.contains(named), "{flags}: {said}");

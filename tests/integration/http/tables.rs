@@ -340,7 +340,6 @@ fn doubtful_or_malformed_json_lines_are_explained() {
     for (body, cause) in [
         (&br#"{"id":"12.000"}"#[..], "read as a JSON number"),
         (b"[\n{}\n]", "one whole value on each line"),
-        (b"{}\r{}", "LF or CR LF"),
         (b"{\0}\0", "NUL byte"),
         (b"\"M\xfcller\"", "not valid UTF-8"),
         (b"```json\n{}", "code fence"),

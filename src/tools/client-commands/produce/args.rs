@@ -60,7 +60,7 @@ pub struct Args {
     #[arg(short = 'Z', long)]
     pub(super) tombstone: bool,
     /// Split the input at line feeds, but keep all other bytes. Without this, lines must be text,
-    /// and lose a byte-order mark and the CR of CR LF.
+    /// end in LF, CR LF or CR, and lose a byte-order mark.
     #[arg(long, conflicts_with = "encoding")]
     pub(super) raw: bool,
     /// The compression codec: none, gzip, snappy, lz4 or zstd.

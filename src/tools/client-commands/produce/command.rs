@@ -237,6 +237,9 @@ fn separator(text: &str, is_raw: bool) -> Result<Vec<u8>, Failure> {
     let problem = match &separator {
         empty if empty.is_empty() => "must not be empty",
         ended if ended.contains(&b'\n') => "must not contain a line feed: each line is a record",
+        ended if !is_raw && ended.contains(&b'\r') => {
+            "must not contain a CR, which ends a line: pass --raw"
+        }
         // It would be matched against the decoded text, and could split a character.
         bytes if !is_raw && str::from_utf8(bytes).is_err() => {
             "must be text: type the character, or pass --raw"

@@ -2,19 +2,19 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use ottla_cli_common::connect::Failure;
-use ottla_record_input::decoded::{LINE_MAX_BYTES, line_content};
-
-use super::structured::input_error;
+use ottla_record_input::decoded::{LINE_MAX_BYTES, find_line_end, strip_byte_order_mark};
 
 /// Buffers input bytes until they are returned as lines.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
     buffer: BytesMut,
-    /// The length of the buffer prefix that is known to contain no line feed.
+    /// The length of the buffer prefix that is known to contain no line ending.
     searched: usize,
     taken: u64,
-    /// Whether a line keeps every byte but its line feed.
+    /// Whether only LF ends a line, and all other bytes are kept.
     is_raw: bool,
+    /// Whether a CR has ended the last line, so that an LF after it ends none.
+    is_after_cr: bool,
 }
 
 impl Lines {
@@ -37,44 +37,38 @@ impl Lines {
         Ok(())
     }
 
-    /// Returns the next complete line, without its line feed.
+    /// Returns the next complete line, without its ending.
     pub(super) fn next_line(&mut self) -> Option<Bytes> {
-        let Some(more) = self.buffer[self.searched..]
-            .iter()
-            .position(|byte| *byte == b'\n')
-        else {
+        let is_lf = *self.buffer.first()? == b'\n';
+        if std::mem::take(&mut self.is_after_cr) && is_lf {
+            self.buffer.advance(1);
+        }
+        let unsearched = &self.buffer[self.searched..];
+        let found = match self.is_raw {
+            true => unsearched.iter().position(|byte| *byte == b'\n'),
+            false => find_line_end(unsearched),
+        };
+        let Some(more) = found else {
             self.searched = self.buffer.len();
             return None;
         };
-        let line = self.buffer.split_to(self.searched + more).freeze();
-        self.buffer.advance(1);
+        let line = self.take(self.searched + more);
+        self.is_after_cr = self.buffer.get_u8() == b'\r';
+        Some(line)
+    }
+
+    /// Returns the final line if it has no line ending.
+    pub(super) fn rest(mut self) -> Option<Bytes> {
+        (!self.buffer.is_empty()).then(|| self.take(self.buffer.len()))
+    }
+
+    fn take(&mut self, length: usize) -> Bytes {
+        let line = self.buffer.split_to(length).freeze();
         self.searched = 0;
         self.taken += 1;
-        Some(self.content(line))
-    }
-
-    /// Returns the final line if the input does not end with a line feed.
-    pub(super) fn rest(mut self) -> Result<Option<Bytes>, Failure> {
-        if self.buffer.is_empty() {
-            return Ok(None);
-        }
-        let rest = self.buffer.split().freeze();
-        let line = self.content(rest);
-        // All the lines of such a file would become one record.
-        if !self.is_raw && self.taken == 0 && line.contains(&b'\r') {
-            return Err(input_error(
-                "the lines end in CR, but must end in LF or CR LF: convert them with \
-                 `tr '\\r' '\\n'`, or store the input as one record with --raw"
-                    .to_owned(),
-            ));
-        }
-        Ok(Some(line))
-    }
-
-    fn content(&self, line: Bytes) -> Bytes {
         match self.is_raw {
             true => line,
-            false => line.slice_ref(line_content(&line)),
+            false => line.slice_ref(strip_byte_order_mark(&line)),
         }
     }
 }
@@ -83,15 +77,15 @@ impl Lines {
 mod tests {
     use super::*;
 
-    fn split(input: &str, chunk_bytes: usize, is_raw: bool) -> Result<Vec<Bytes>, Failure> {
+    fn split(input: &str, chunk_bytes: usize, is_raw: bool) -> Vec<Bytes> {
         let mut lines = Lines::new(is_raw);
         let mut found = Vec::new();
         for chunk in input.as_bytes().chunks(chunk_bytes) {
-            lines.push(chunk)?;
+            lines.push(chunk).unwrap();
             found.extend(std::iter::from_fn(|| lines.next_line()));
         }
-        found.extend(lines.rest()?);
-        Ok(found)
+        found.extend(lines.rest());
+        found
     }
 
     #[test]
@@ -99,22 +93,15 @@ mod tests {
         let input = "a\n\nlonger line\r\n\u{feff}b\rc\r\r\nlast";
         for size in 1..8 {
             assert_eq!(
-                split(input, size, true).unwrap(),
+                split(input, size, true),
                 ["a", "", "longer line\r", "\u{feff}b\rc\r\r", "last"]
             );
             assert_eq!(
-                split(input, size, false).unwrap(),
-                ["a", "", "longer line", "b\rc\r", "last"]
+                split(input, size, false),
+                ["a", "", "longer line", "b", "c", "", "last"]
             );
+            assert_eq!(split("a\r\n", size, false), ["a"]);
         }
-        assert_eq!(split("", 1, false).unwrap(), [""; 0]);
-    }
-
-    #[test]
-    fn text_whose_lines_end_in_cr_is_refused() {
-        let refusal = split("a\rb\r", 1, false).unwrap_err().to_string();
-        assert!(refusal.contains("the lines end in CR"), "{refusal}");
-        assert_eq!(split("a\rb\r", 1, true).unwrap(), ["a\rb\r"]);
-        assert_eq!(split("a\nb\rc", 1, false).unwrap(), ["a", "b\rc"]);
+        assert_eq!(split("", 1, false), [""; 0]);
     }
 }

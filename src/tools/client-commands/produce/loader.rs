@@ -253,7 +253,7 @@ impl<'a, S: Sink> RecordLoader<'a, S> {
                 self.add_line(&line).await?;
             }
         }
-        if let Some(line) = lines.rest()? {
+        if let Some(line) = lines.rest() {
             self.add_line(&line).await?;
         }
 
