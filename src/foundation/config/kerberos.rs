@@ -1,6 +1,7 @@
 //! The `[kerberos]` section, and Kafka's `sasl.kerberos.principal.to.local.rules`.
 
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use regex::Regex;
 
@@ -9,7 +10,10 @@ use crate::value::RawValue;
 
 /// Matches one rule and its separator: `RULE:[count:format] (filter) s/pattern/replacement/g /L`,
 /// without the spaces.
-const RULE: &str = r"^(?:DEFAULT|RULE:\[([12]):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g?))?/?([LU]?))(?:\s*,\s*|\s+|$)";
+static RULE: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r"^(?:DEFAULT|RULE:\[([12]):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g?))?/?([LU]?))(?:\s*,\s*|\s+|$)";
+    Regex::new(pattern).expect("the pattern is valid")
+});
 
 /// The `[kerberos]` section: authentication with SASL/GSSAPI.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,10 +71,9 @@ impl KerberosRules {
     /// # Errors
     /// Fails on the first invalid rule and names it.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let form = Regex::new(RULE).expect("RULE is a valid regex");
         let (mut rest, mut rules) = (text.trim(), Vec::new());
         while !rest.is_empty() || rules.is_empty() {
-            let found = form.captures(rest).ok_or_else(|| {
+            let found = RULE.captures(rest).ok_or_else(|| {
                 format!("must be DEFAULT or like RULE:[1:$1@$0](.*@REALM)s/@.*//, not `{rest}`")
             })?;
             let rule = found.get(1).map(|_| Rule::new(&found)).transpose();

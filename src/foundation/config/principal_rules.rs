@@ -1,12 +1,17 @@
 //! Implements Kafka's `ssl.principal.mapping.rules`, which map a certificate subject to a user
 //! name.
 
+use std::sync::LazyLock;
+
 use regex::Regex;
 
 use crate::java_regex;
 
 /// Matches one rule and its trailing comma. A backslash escapes the next character.
-const RULE: &str = r"^\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)";
+static RULE: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r"^\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)";
+    Regex::new(pattern).expect("the pattern is valid")
+});
 
 /// An ordered list of principal mapping rules. The first rule that matches a subject is applied.
 #[derive(Clone, Debug)]
@@ -49,11 +54,7 @@ impl PrincipalRules {
     /// # Errors
     /// Fails on the first invalid rule and names it. Kafka silently skips invalid rules instead.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let (form, mut rest, mut rules) = (
-            Regex::new(RULE).expect("RULE is a valid regex"),
-            text,
-            Vec::new(),
-        );
+        let (mut rest, mut rules) = (text, Vec::new());
         while !rest.trim().is_empty() {
             let wrong = || {
                 format!(
@@ -61,7 +62,7 @@ impl PrincipalRules {
                     rest.trim()
                 )
             };
-            let found = form.captures(rest).ok_or_else(wrong)?;
+            let found = RULE.captures(rest).ok_or_else(wrong)?;
             rules.push(match found.get(1).map(|pattern| pattern.as_str()) {
                 None => Rule::Default,
                 Some(pattern) => Rule::Replace {
