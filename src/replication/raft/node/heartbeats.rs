@@ -225,7 +225,7 @@ impl Node {
                 }
                 let time = reply.time_ms.map(Timestamp);
                 match heartbeat_wire::response(reply) {
-                    Ok(response) => match response.base.by {
+                    Ok(response) => match response.as_ref().and_then(|it| it.base.by) {
                         Some((found, _)) if found != to => link.reject_heartbeat_connection(found),
                         _ => {
                             // After a pause of this process, the reported time is old.
@@ -234,7 +234,9 @@ impl Node {
                             {
                                 clock.observe(to, time);
                             }
-                            self.handle_response(to, response);
+                            if let Some(response) = response {
+                                self.handle_response(to, response);
+                            }
                         }
                     },
                     Err(error) => {

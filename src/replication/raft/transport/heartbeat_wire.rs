@@ -184,13 +184,16 @@ pub(crate) fn put_response(response: HeartbeatResponse) -> proto::BeatReply {
     }
 }
 
-pub(crate) fn response(reply: proto::BeatReply) -> Result<HeartbeatResponse, Malformed> {
+/// Returns `None` for the reply to an outdated heartbeat, which reports only on clocks and directories.
+pub(crate) fn response(reply: proto::BeatReply) -> Result<Option<HeartbeatResponse>, Malformed> {
     let position = |it: proto::ClaimsPosition| {
         let (boot, version) = (it.boot, it.version);
         (BrokerId(it.broker), ClaimsPosition { boot, version })
     };
     let base = wire::ack(&reply);
-    let it = (reply.extension).ok_or(Malformed("the heartbeat response has no extension"))?;
+    let Some(it) = reply.extension else {
+        return Ok(None);
+    };
     let relay = |it: proto::Relay| {
         wire::claims(&it.claimed).map(|claimed| Relay {
             broker: BrokerId(it.broker),
@@ -215,5 +218,19 @@ pub(crate) fn response(reply: proto::BeatReply) -> Result<HeartbeatResponse, Mal
             positions: ack.positions.into_iter().map(position).collect(),
         }),
     };
-    Ok(HeartbeatResponse { base, extension })
+    Ok(Some(HeartbeatResponse { base, extension }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reply_to_an_outdated_heartbeat_is_not_malformed() {
+        let reply = proto::BeatReply {
+            time_ms: Some(1),
+            ..Default::default()
+        };
+        assert!(matches!(response(reply), Ok(None)));
+    }
 }
