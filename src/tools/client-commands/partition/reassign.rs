@@ -102,7 +102,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             outcome = outcome.and(removed.map_err(Failure::from));
         } else {
             notice!(
-                "ottla: brokers {} are throttled to {}/s until you run `ottla partition throttle off`",
+                "ottla: brokers {} are throttled to {}/s until they restart, or you run `ottla partition throttle off`",
                 id_list(&involved),
                 in_units(rate)
             );
