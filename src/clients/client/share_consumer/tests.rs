@@ -13,6 +13,7 @@ use ottla_protocol::messages::metadata::{
 use ottla_protocol::messages::share_fetch::{
     AcquiredRecords, PartitionData, ShareFetchableTopicResponse,
 };
+use ottla_protocol::messages::share_group_heartbeat::{Assignment, TopicPartitions};
 use ottla_protocol::messages::*;
 use ottla_protocol::record::{BatchBuilder, NewRecord};
 use tokio::io::AsyncWriteExt;
@@ -22,7 +23,7 @@ use tokio::sync::watch;
 use super::*;
 use crate::{Credentials, read_frame};
 
-/// Mock brokers 0 and 1. They assign no partitions, and return one record for each fetch.
+/// Mock brokers 0 and 1. They return one record for each fetch, and assign a partition only as Kafka.
 #[derive(Default)]
 struct MockCluster {
     ports: Vec<u16>,
@@ -103,9 +104,22 @@ impl MockCluster {
                 }
                 encode_response(version, id, &response)
             }
-            _ => encode_response(version, id, &ShareGroupHeartbeatResponse::default()),
+            _ => encode_response(version, id, &self.heartbeat()),
         };
         encoded.unwrap().concat()
+    }
+
+    fn heartbeat(&self) -> ShareGroupHeartbeatResponse {
+        let first = TopicPartitions {
+            partitions: vec![0],
+            ..Default::default()
+        };
+        ShareGroupHeartbeatResponse {
+            assignment: (!self.is_ottla).then(|| Assignment {
+                topic_partitions: vec![first],
+            }),
+            ..Default::default()
+        }
     }
 
     fn versions(&self) -> ApiVersionsResponse {
