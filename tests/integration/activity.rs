@@ -75,9 +75,10 @@ fn a_cluster_counts_each_partition_once_and_survives_the_loss_of_a_broker() {
     create_topics(&cluster);
     let values: String = (0..60).map(|it| format!("{it}:{it:01000}\n")).collect();
     run(broker, "produce orders --key-separator :", &values);
+    // This creates the offsets topic, which is slow on a busy machine.
     run(
         broker,
-        "group reset billing --topics orders --to start --apply",
+        "group reset billing --topics orders --to start --apply --timeout 120",
         "",
     );
 

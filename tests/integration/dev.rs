@@ -263,14 +263,17 @@ fn is_running(pid: i32) -> bool {
 
 /// A member that is interrupted while it fetches from three leaders commits what it has read.
 fn interrupted_members_leave_nothing_uncommitted(dev: &Dev) {
-    let mut process = cli::command(dev.address(1), &["consume", "by-1", "--group", "desk"])
-        .spawn()
-        .unwrap();
+    // The first group creates the offsets topic. On a busy machine, three unoptimized brokers take
+    // longer than the default timeout to elect its leaders.
+    let consume = ["consume", "by-1", "--group", "desk", "--timeout", "120"];
+    let mut process = cli::command(dev.address(1), &consume).spawn().unwrap();
     let said = lines(process.stdout.take().unwrap());
-    (0..3).for_each(|_| drop(said.recv_timeout(PATIENCE).unwrap()));
+    let read = (0..3)
+        .map_while(|_| said.recv_timeout(PATIENCE).ok())
+        .count();
     kill_process(Pid::from_child(&process), Signal::INT).unwrap();
     let output = process.wait_with_output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    assert!(read == 3 && output.status.success(), "{read}: {output:?}");
     let text = dev.said(2, &["group", "describe", "desk", "--format", "json"], "");
     let described: Value = serde_json::from_str(&text).unwrap();
     let group = &described["groups"][0];
