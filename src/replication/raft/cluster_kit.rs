@@ -1,6 +1,8 @@
 //! A harness for replication tests that runs several brokers in one process over an in-memory
 //! network.
 
+mod hello;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::net::SocketAddr;
@@ -33,7 +35,6 @@ use tokio::task::AbortHandle;
 use crate::applier::{AppliedState, Observer, SnapshotSource};
 use crate::group::{Group, GroupConfig, ProposeError, Proposed};
 use crate::transport::Peers;
-use crate::transport::proto::liveness_server::LivenessServer;
 use crate::transport::serve::serve_connection;
 use crate::transport::service::Service;
 use crate::types::Command;
@@ -295,7 +296,7 @@ impl Cluster {
             while let Ok(connection) = listener.accept().await {
                 connections.spawn(serve_connection(
                     Some(service.clone()),
-                    None::<LivenessServer<Service>>,
+                    Some(hello::Hello(broker)),
                     None,
                     connection,
                 ));
