@@ -263,8 +263,8 @@ fn is_running(pid: i32) -> bool {
 
 /// A member that is interrupted while it fetches from three leaders commits what it has read.
 fn interrupted_members_leave_nothing_uncommitted(dev: &Dev) {
-    // The first group creates the offsets topic. On a busy machine, three unoptimized brokers take
-    // longer than the default timeout to elect its leaders.
+    // The first group creates the offsets topic. On a busy machine, three unoptimized brokers can
+    // take longer than the default timeout to elect its leaders.
     let consume = ["consume", "by-1", "--group", "desk", "--timeout", "120"];
     let mut process = cli::command(dev.address(1), &consume).spawn().unwrap();
     let said = lines(process.stdout.take().unwrap());

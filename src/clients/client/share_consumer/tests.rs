@@ -23,7 +23,8 @@ use tokio::sync::watch;
 use super::*;
 use crate::{Credentials, read_frame};
 
-/// Mock brokers 0 and 1. They return one record for each fetch, and assign a partition only as Kafka.
+/// Mock brokers 0 and 1. They return one record for each fetch. When they mock Kafka, they also
+/// assign partition 0.
 #[derive(Default)]
 struct MockCluster {
     ports: Vec<u16>,
