@@ -431,3 +431,17 @@ fn a_migrated_cluster_supports_users_and_leaves_acls_off() {
     assert_eq!(enforce(&mut admin, true), OK);
     assert!(!is_unrestricted(&mut ann));
 }
+
+#[test]
+fn a_cluster_that_an_older_release_began_to_bootstrap_enforces_acls() {
+    // That release stopped after it had written the identity, and before the first entry.
+    let data = tempfile::tempdir().unwrap();
+    let identity = std::fs::read_to_string(first_release().join("identity.toml")).unwrap();
+    let identity = identity.replace("format_version = 1\n", "format_version = 16\n");
+    std::fs::write(data.path().join("identity.toml"), identity).unwrap();
+
+    let site = Site::new();
+    let broker = site.builder(&[SASL]).copy_of(data.path()).start();
+    add_user(&mut admin(broker.address()), "ann");
+    assert!(!is_unrestricted(&mut user(broker.address(), "ann")));
+}
