@@ -35,7 +35,7 @@ pub(super) struct InputFormat {
     key_field: Option<String>,
     /// The encoding of input without a byte-order mark, like windows-1252, utf-16le or shift_jis
     /// (default: UTF-8).
-    #[arg(long, value_name = "NAME", value_parser = encoding)]
+    #[arg(long, value_name = "NAME", value_parser = encoding, help_heading = None)]
     encoding: Option<&'static Encoding>,
     /// With --csv: the separator, as one character or `tab`. By default it is read from a `sep=`
     /// line or detected in the header (comma, semicolon, pipe or tab).
