@@ -28,16 +28,16 @@ class Upgrade:
         wait_owned(self.bootstrap, self.release)
         self.load = Workload(self.testbed, self.cluster)
         self.directory = self.prefix.directory(self.bootstrap, EVENTS)
-        self.uploads_continue()
+        self.uploads_continue(self.release)
 
-    def uploads_continue(self) -> None:
+    def uploads_continue(self, binary: Path | None = None) -> None:
         end = self.load.end
 
         def lagging() -> list[int]:
             return [at for at in range(PARTITIONS) if self.prefix.archive(self.directory, at).end < end]
 
         eventually("partitions that upload nothing", lagging, [], PATIENCE_SECONDS)
-        wait_owned(self.bootstrap)
+        wait_owned(self.bootstrap, binary)
 
     def roll(self, binary: Path | None) -> None:
         for number, broker in self.cluster.brokers.items():
