@@ -126,7 +126,7 @@ def brokers(tools: Tools) -> None:
     loggers = partial(tools.run, Tool.CONFIGS, "--entity-type", "broker-loggers", NAMED, "1")
     defaults = partial(tools.run, Tool.CONFIGS, "--entity-type", "brokers", DEFAULT)
     for configs, name, value, before in (
-        (loggers, "ottla_store", "TRACE", ["INFO"]),
+        (loggers, "ottla_bucket", "TRACE", ["INFO"]),
         (defaults, "leader.replication.throttled.rate", "40000000", []),
     ):
         setting = re.compile(rf"^ +{re.escape(name)}=(\w+) ", re.M)
