@@ -62,5 +62,8 @@ def build(commit: str, home: Path) -> Path:
     profile = {"CARGO_PROFILE_RELEASE_OPT_LEVEL": "1", "CARGO_PROFILE_RELEASE_LTO": "off"}
     environment = os.environ | profile | {"OTTLA_COMMIT": commit}
     command = ["cargo", "build", "--quiet", "--release", "--locked", "--bin", "ottla", "--target-dir", "target"]
+    if commit == "b0c566e":
+        # Only this release has them as optional features.
+        command.append("--features=tables,amqp")
     subprocess.run(command, cwd=home, env=environment, check=True)
     return home / "target" / "release" / "ottla"
