@@ -2,6 +2,7 @@
 //! then the flags.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use toml::de::{DeTable, DeValue};
 
@@ -16,6 +17,9 @@ use crate::{Config, listener};
 /// The prefix of the environment variables that set keys, which have the form
 /// `OTTLA_<SECTION>_<KEY>`.
 const ENV_PREFIX: &str = "OTTLA_";
+
+static KEYS_BY_ENV_NAME: LazyLock<BTreeMap<String, &Key>> =
+    LazyLock::new(|| KEYS.iter().map(|key| (env_name(key), key)).collect());
 
 /// A command-line flag that overrides a configuration key.
 #[derive(Clone, Debug)]
@@ -315,7 +319,7 @@ impl Reader<'_> {
     }
 
     fn env(&mut self, name: &str, value: &str) {
-        if let Some(key) = KEYS.iter().find(|key| env_name(key) == name) {
+        if let Some(key) = KEYS_BY_ENV_NAME.get(name) {
             let origin = ValueOrigin::Env(name.into());
             return match value.contains(char::REPLACEMENT_CHARACTER) {
                 // Do not include the value in the error, because it may be a misplaced secret.
