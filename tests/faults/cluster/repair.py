@@ -203,9 +203,15 @@ class Repair:
         """On a killed follower: its restart finds the damage, and mends it before it opens the group."""
         partition = self.draw.randrange(PARTITIONS)
         number = self.follower(partition)
-        # Marks of what is synced are stored each second.
-        time.sleep(2.5)
-        self.cluster.brokers[number].kill()
+        while True:
+            # Marks of what is synced are stored each second.
+            time.sleep(2.5)
+            self.cluster.brokers[number].kill()
+            if segments(self.cluster.brokers[number], partition)[-1].stat().st_size >= 2 * BLOCK:
+                break
+            # The log has just rolled, so its newest segment has no block to damage.
+            self.cluster.start(number)
+            self.whole()
         struck = strike(self.cluster, number, partition, self.draw, newest=True)
         self.cluster.start(number)
         healed(self.cluster, struck)
