@@ -203,7 +203,7 @@ class Repair:
         """On a killed follower: its restart finds the damage, and mends it before it opens the group."""
         partition = self.draw.randrange(PARTITIONS)
         number = self.follower(partition)
-        while True:
+        for _ in range(5):
             # Marks of what is synced are stored each second.
             time.sleep(2.5)
             self.cluster.brokers[number].kill()
@@ -212,6 +212,8 @@ class Repair:
             # The log has just rolled, so its newest segment has no block to damage.
             self.cluster.start(number)
             self.whole()
+        else:
+            raise AssertionError(f"the newest segment of partition {partition} stays nearly empty")
         struck = strike(self.cluster, number, partition, self.draw, newest=True)
         self.cluster.start(number)
         healed(self.cluster, struck)
