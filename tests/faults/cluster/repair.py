@@ -204,16 +204,17 @@ class Repair:
         partition = self.draw.randrange(PARTITIONS)
         number = self.follower(partition)
         for _ in range(5):
+            newest = segments(self.cluster.brokers[number], partition)[-1]
             # Marks of what is synced are stored each second.
             time.sleep(2.5)
             self.cluster.brokers[number].kill()
-            if segments(self.cluster.brokers[number], partition)[-1].stat().st_size >= 2 * BLOCK:
+            if segments(self.cluster.brokers[number], partition)[-1] == newest and newest.stat().st_size >= 2 * BLOCK:
                 break
-            # The log has just rolled, so its newest segment has no block to damage.
+            # The log has just rolled. Damage above the flushed mark would be truncated instead of repaired.
             self.cluster.start(number)
             self.whole()
         else:
-            raise AssertionError(f"the newest segment of partition {partition} stays nearly empty")
+            raise AssertionError(f"partition {partition} had just rolled at each of five kills")
         struck = strike(self.cluster, number, partition, self.draw, newest=True)
         self.cluster.start(number)
         healed(self.cluster, struck)
